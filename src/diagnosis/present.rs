@@ -143,11 +143,6 @@ impl Present {
         self.now.wall_ms - self.now.mono_ms.saturating_sub(mono_ms) as i64
     }
 
-    pub(super) fn has_master(&self, broker_name: &str) -> bool {
-        let group = self.snapshot.group_named(broker_name);
-        group.is_some_and(|it| it.has_master())
-    }
-
     /// The present report of the embedded controller, even if it has no leader.
     pub(super) fn report(&self) -> Option<&Report> {
         self.facts.controller.as_ref().map(|(_, report)| &**report)

@@ -18,6 +18,7 @@ use crate::route::read::purpose::{COMPANION_PREFIXES, Purpose};
 use crate::route::snapshot::Snapshot;
 use crate::route::table::journal::{self, GroupChange, Loss, Note, Priority};
 use crate::route::topics::records::{PAGE_TOPICS, ids_of};
+use crate::wire::model::MASTER_ID;
 
 pub(super) struct Losses<'a> {
     pub(super) record: &'a mut Record,
@@ -135,7 +136,7 @@ impl<'a> Losses<'a> {
             }
             journal::Cause::Deleted => (Fate::Deleted(None), time),
             journal::Cause::Unlisted => (Fate::Unlisted(broker_name.clone()), time),
-            journal::Cause::NotRepeated => (Fate::NotRepeated(broker_name.clone()), time),
+            journal::Cause::NotRepeated => (self.fate_of_unrepeated(&broker_name), time),
         };
         (change.edited.iter()).for_each(|(page, edited)| topics.mark(*page, *edited, since));
         let mut unnamed = change.unnamed;
@@ -166,6 +167,19 @@ impl<'a> Losses<'a> {
                 },
             );
         }
+    }
+
+    /// Only a master can repeat all restored topics. Without one, they are lost with that master.
+    fn fate_of_unrepeated(&self, name: &Name) -> Fate {
+        if self.snapshot.has_master(name) {
+            return Fate::NotRepeated(name.clone());
+        }
+        let mut absent = self.record.open.brokers.named(name);
+        let master = absent.find(|it| it.id == MASTER_ID);
+        Fate::BrokerLeft(
+            name.clone(),
+            master.map_or(Departure::Expired, |it| it.departure),
+        )
     }
 
     /// Returns false if the topic is an application's, and does not fit.

@@ -225,7 +225,7 @@ impl Topics {
             .remove(&id)
             .or_else(|| topic.last_cause.clone());
         let bereft = bereft.filter(|cause| {
-            matches!(cause, Cause::Gone(Fate::BrokerLeft(broker, _), _) if snapshot.group_named(broker).is_none())
+            matches!(cause, Cause::Gone(Fate::BrokerLeft(broker, _), _) if !snapshot.has_master(broker))
                 && !topic.has_writable_queues()
         });
         let faults = topic.faults(&service, bereft.is_some(), snapshot);
@@ -311,8 +311,7 @@ impl Topics {
                     },
                 );
             } else {
-                let is_serving = snapshot.group_named(name).is_some_and(|it| it.has_master());
-                let how = if is_serving {
+                let how = if snapshot.has_master(name) {
                     Ending::Recovered(None)
                 } else {
                     Ending::Superseded

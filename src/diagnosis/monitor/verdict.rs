@@ -218,7 +218,7 @@ impl<'a> Topic<'a> {
         self.sound.serving.count > 0 || self.queues.iter().any(|it| it.holder.queues.is_writable())
     }
 
-    /// `is_bereft` tells that the topic's writable queues have left with a broker that is still gone.
+    /// `is_bereft` tells that the topic's writable queues have left with a broker name that still has no master.
     pub(super) fn faults(
         &self,
         service: &Service<'_>,

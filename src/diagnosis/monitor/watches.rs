@@ -72,7 +72,7 @@ pub(super) enum Silence {
 /// Takes the topics that must be examined.
 pub(super) trait Marks {
     fn mark(&mut self, page: u32, topics: Mask, time: i64);
-    /// Called if a group is new.
+    /// Called if a group has a master again.
     fn mark_bereft(&mut self, time: i64);
 }
 
@@ -142,7 +142,7 @@ impl Watches {
         }
         let old = self.all[id as usize].take().filter(|it| it.name == *name);
         let mut new = Watch::of(id, group, present);
-        if old.is_none() {
+        if new.service.has_master && old.as_ref().is_none_or(|it| !it.service.has_master) {
             topics.mark_bereft(change.time);
         }
         let is_changed = old.as_ref().is_none_or(|it| it.service != new.service);

@@ -165,6 +165,47 @@ fn topic_that_its_master_lacks_is_lost_when_its_restored_route_is_dropped() {
     assert!(present.open.absent_topic("t").unwrap().is_lost);
 }
 
+/// The route of `u` stays, because it has read-only queues at another master.
+#[test]
+fn topics_of_a_missing_master_stay_a_problem_when_their_restored_queues_are_dropped() {
+    let mut server = Server::new(1 << 20);
+    let register_others = |server: &mut Server| {
+        server.register(0, 1, &["t", "u"], 6);
+        server.register(1, 0, &["u"], 4);
+    };
+    let outages = |server: &mut Server| {
+        server.assert_record_equals_status();
+        let open = server.round().open;
+        ["t", "u"].map(|topic| {
+            let mut incidents = open.incidents(Kind::Topic, topic).iter();
+            incidents
+                .find(|it| it.is_outage())
+                .map(|it| it.code.to_string())
+        })
+    };
+    server.register(0, 0, &["t", "u"], 6);
+    register_others(&mut server);
+    server.kill(0, 0);
+    for _ in 0..2 {
+        server.restart(1000);
+        for _ in 0..5 {
+            register_others(&mut server);
+            wait(&mut server, 30);
+        }
+        assert_eq!(server.snapshot.topic_id("t"), None);
+        assert_eq!(server.snapshot.queues_of("u").count(), 1);
+        let expected = ["TOPIC_LOST", "TOPIC_UNWRITABLE"].map(|it| Some(it.to_owned()));
+        assert_eq!(outages(&mut server), expected);
+    }
+    let lost = format!("topics lost their route: t; b0; {CLOSED}");
+    assert!(server.story().iter().any(|line| line.ends_with(&lost)));
+    server.register(0, 0, &["t"], 6);
+    assert_eq!(
+        outages(&mut server),
+        [None, Some("TOPIC_READ_ONLY".to_owned())]
+    );
+}
+
 #[test]
 fn master_with_an_empty_disk_hides_no_silence_of_another_one() {
     let mut server = with_pair();

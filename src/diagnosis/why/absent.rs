@@ -123,7 +123,7 @@ pub(super) fn vanished<'a>(
         let state = match present.snapshot.group_named(broker) {
             None => "has not returned. The route returns when it registers again",
             Some(group) if group.has_master() => "is back, but has not registered this topic",
-            Some(_) => "is back only with slaves. The route returns with its master",
+            Some(_) => "has only slaves. The route returns with its master",
         };
         reasons.push(format!("Broker {broker} {state}."));
     }

@@ -186,7 +186,7 @@ impl<'a> Explanation<'a> {
         }
         // The topics of a broker without a master in the tables are unknown, so it may have this one.
         let may_have_topic = |name: &str| {
-            !present.has_master(name)
+            !present.snapshot.has_master(name)
                 || holders.contains(name)
                 || self.verdict == Verdict::NeverSeen
         };

@@ -370,6 +370,11 @@ impl Snapshot {
             .map(|perm_override| **perm_override)
     }
 
+    pub(crate) fn has_master(&self, broker_name: &str) -> bool {
+        self.group_named(broker_name)
+            .is_some_and(|group| group.has_master())
+    }
+
     /// Whether any broker is unconfirmed.
     pub fn has_unconfirmed_brokers(&self) -> bool {
         self.unconfirmed_brokers > 0

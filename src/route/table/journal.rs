@@ -71,7 +71,7 @@ pub(crate) struct Vanished {
 pub(crate) enum Loss {
     /// The last queues of the topic were removed.
     Route,
-    /// Its last writable queues have left with their broker.
+    /// Its last writable queues have left with their broker, or were dropped for lack of a master.
     Writes,
 }
 
@@ -302,7 +302,11 @@ impl Journal {
             change.removed.add(page, had & !has, &mut describe);
             change.changed.add(page, had & has & edited, &mut describe);
         }
-        let is_leaving = matches!(change.cause, Cause::BrokerLeft(_));
+        let is_leaving = match change.cause {
+            Cause::BrokerLeft(_) => true,
+            Cause::NotRepeated => snapshot.group(group).is_some_and(|it| !it.has_master()),
+            Cause::Deleted | Cause::Unlisted => false,
+        };
         let writable = if is_leaving { old.writable() } else { 0 };
         for id in ids_of(page, had & !has) {
             let entries = queues.entries_of(id);
