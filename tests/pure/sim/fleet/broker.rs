@@ -139,6 +139,24 @@ impl Broker {
         self.register(moment, hosts);
     }
 
+    /// The broker returns with its data version, or with a new store and only its first topics.
+    pub(super) fn restart(&mut self, loses_store: bool, moment: Moment, hosts: &mut [Host]) {
+        (0..hosts.len()).for_each(|index| self.close(index, moment.now_ms, hosts));
+        self.changed_ms = moment.now_ms;
+        if loses_store {
+            self.counter = 0;
+        }
+        match self.added_topic().filter(|_| loses_store) {
+            Some(at) => drop(self.delete_topic(at, moment, hosts)),
+            None => self.register(moment, hosts),
+        }
+    }
+
+    /// A broker has at most one.
+    fn added_topic(&self) -> Option<usize> {
+        (3..self.topics.len()).find(|at| !self.topics[*at].is_deleted)
+    }
+
     /// Returns what has happened, apart from periodic requests.
     pub(super) fn step(&mut self, moment: Moment, hosts: &mut [Host]) -> Option<String> {
         let now_ms = moment.now_ms;
@@ -238,8 +256,7 @@ impl Broker {
             return Some(format!("restarts with the same version, and {event}"));
         }
         self.counter += 1;
-        let added = (3..self.topics.len()).find(|at| !self.topics[*at].is_deleted);
-        let (changed, event) = match added {
+        let (changed, event) = match self.added_topic() {
             _ if kind < 5 => {
                 let at = self.rng.below(3) as usize;
                 (at, self.reshape(at))

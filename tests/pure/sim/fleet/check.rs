@@ -24,6 +24,8 @@ impl Fleet {
                     .and_then(|()| self.check_topics(broker, tables, now));
                 checked.map_err(|why| format!("server {index}, {}: {why}", broker.addr))?;
             }
+            self.check_against_twin(process)
+                .map_err(|why| format!("server {index}: {why}"))?;
         }
         Ok(())
     }
@@ -89,7 +91,7 @@ impl Fleet {
             return Ok(());
         }
         for topic in &broker.topics {
-            let is_shown = || queues_at(tables, &topic.name, broker).is_some();
+            let is_shown = || queues_at(tables, &topic.name, &broker.name).is_some();
             let (is_wrong, why) = if topic.is_deleted {
                 let is_late =
                     |since| self.untroubled_ms(since) > TOPIC_GRACE_MS + self.setup.tick_ms;
@@ -162,7 +164,7 @@ fn check_routes(broker: &Broker, process: &Process) -> Result<(), String> {
         .iter()
         .filter(|topic| !topic.is_deleted && broker.id == 0)
     {
-        let shown = queues_at(tables, &topic.name, broker);
+        let shown = queues_at(tables, &topic.name, &broker.name);
         let wiped = QueueShape {
             perm: topic.shape.perm & !PERM_WRITE,
             ..topic.shape
@@ -177,9 +179,9 @@ fn check_routes(broker: &Broker, process: &Process) -> Result<(), String> {
     Ok(())
 }
 
-fn queues_at(tables: &Snapshot, topic: &str, broker: &Broker) -> Option<QueueShape> {
+pub(super) fn queues_at(tables: &Snapshot, topic: &str, name: &str) -> Option<QueueShape> {
     let mut queues = tables.queues_of(topic);
-    queues.find_map(|(group, shape)| (*group.name == broker.name).then_some(shape.queues))
+    queues.find_map(|(group, shape)| (*group.name == *name).then_some(shape.queues))
 }
 
 fn fail_if(is_wrong: bool, why: &str) -> Result<(), String> {

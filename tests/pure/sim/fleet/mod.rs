@@ -1,5 +1,6 @@
 //! Two or three servers that are killed, frozen and replaced and have bad disks, beside one that never
 //! stops. Each is production's writer with its saving, restoring and following, and has one core or four.
+//! `twin.rs` compares each of them with a server that began empty.
 //!
 //! `FLEET_SEEDS=100000 cargo test --release --test pure fleet::seeds` runs longer.
 
@@ -7,9 +8,11 @@ mod broker;
 mod check;
 mod host;
 mod process;
+mod twin;
 
 use std::collections::BTreeMap;
 
+use namesrv::route::command::Command;
 use testkit::rng::Rng;
 
 use super::{check_all, number};
@@ -71,7 +74,8 @@ fn check_fleets(count: u64) {
     let first = number("FLEET_SEED", 1);
     check_all(first..first + number("FLEET_SEEDS", count), |seed| {
         let replay = format!("FLEET_SEED={seed} FLEET_SEEDS=1 cargo test --test pure fleet::seeds");
-        run(seed, None).map_err(|why| format!("{why}\n\nreplay with: {replay}"))
+        play(Fleet::new(seed, None).with_reboots(seed))
+            .map_err(|why| format!("{why}\n\nreplay with: {replay}"))
     });
 }
 
@@ -100,6 +104,8 @@ struct Fleet {
     hosts: Vec<Host>,
     brokers: Vec<Broker>,
     rng: Rng,
+    /// Decides on reboots, if there are any.
+    reboot_rng: Option<Rng>,
     /// A server has trouble once in this many steps.
     calm_steps: u64,
     /// Time in which any server was down or frozen, or had a bad disk. Grace periods pause meanwhile.
@@ -110,8 +116,12 @@ struct Fleet {
     story: Vec<String>,
 }
 
+/// Plays a stored seed. Reboots would change its story.
 fn run(seed: u64, fault: Option<Fault>) -> Result<(), String> {
-    let mut fleet = Fleet::new(seed, fault);
+    play(Fleet::new(seed, fault))
+}
+
+fn play(mut fleet: Fleet) -> Result<(), String> {
     while fleet.now_ms < RUN_MS {
         fleet.step();
         fleet.count_unconfirmed_time();
@@ -145,10 +155,16 @@ impl Fleet {
             brokers: (0..6).map(broker).collect(),
             calm_steps: [25, 60, 150][rng.below(3) as usize],
             rng,
+            reboot_rng: None,
             trouble_ms: 0,
             unconfirmed_ms: BTreeMap::new(),
             story: Vec::new(),
         }
+    }
+
+    fn with_reboots(mut self, seed: u64) -> Self {
+        self.reboot_rng = Some(Rng::new(seed, 1));
+        self
     }
 
     fn step(&mut self) {
@@ -171,6 +187,7 @@ impl Fleet {
             now_ms,
             trouble_ms: self.trouble_ms,
         };
+        self.reboot(moment);
         self.replace_dead_broker(moment);
         for broker in &mut self.brokers {
             if let Some(event) = broker.step(moment, &mut self.hosts) {
@@ -184,6 +201,39 @@ impl Fleet {
         if self.hosts.iter().any(Host::has_trouble) {
             self.trouble_ms += STEP_MS;
         }
+        for host in &mut self.hosts {
+            let process = host.process.as_mut();
+            if let Some(it) = process.filter(|it| it.frozen.is_none() && it.thawed_ms < now_ms) {
+                it.twin.count_step(&it.published, &self.brokers);
+            }
+        }
+    }
+
+    /// Now and then, an operator changes the permissions of a master, and reboots the host that it shares with a
+    /// server. That server never sees the broker leave.
+    fn reboot(&mut self, moment: Moment) {
+        let (Some(rng), now_ms) = (&mut self.reboot_rng, moment.now_ms) else {
+            return;
+        };
+        if rng.below(120) > 0 || self.hosts.iter().any(Host::is_frozen) {
+            return;
+        }
+        let index = rng.between(1, self.hosts.len() as u64 - 1) as usize;
+        let number = rng.below(self.brokers.len() as u64) as usize;
+        let (host, broker) = (&mut self.hosts[index], &mut self.brokers[number]);
+        if broker.id != 0 || broker.died.is_some() || now_ms <= broker.born_ms {
+            return;
+        }
+        let (broker_name, add) = (broker.name.clone(), rng.percent(30));
+        let (seconds, loses_store) = (rng.between(1, 20), rng.percent(30));
+        host.administer(Command::SetWritePerm { broker_name, add }, now_ms);
+        host.save(now_ms);
+        host.kill(now_ms + seconds * STEP_MS);
+        broker.restart(loses_store, moment, &mut self.hosts);
+        self.story.push(format!(
+            "{now_ms}: {} reboots with server {index} for {seconds} s, writable before: {add}, loses its store: {loses_store}",
+            broker.addr
+        ));
     }
 
     /// Now and then, a slave becomes the master, or another broker takes a free address.

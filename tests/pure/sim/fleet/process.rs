@@ -18,6 +18,7 @@ use namesrv::wire::pace::{Pace, run_to_end};
 use testkit::rng::Rng;
 
 use super::host::Host;
+use super::twin::Twin;
 use super::{Fault, STEP_MS, Setup};
 
 const FOLLOW_MS: u64 = 3000;
@@ -28,6 +29,9 @@ pub(super) struct Process {
     clock_offset_ms: u64,
     writer: Writer,
     pub(super) published: Arc<Snapshot>,
+    pub(super) twin: Twin,
+    /// When it last thawed. It cannot tell exactly when its stall began.
+    pub(super) thawed_ms: u64,
     sockets: BTreeMap<usize, Socket>,
     last_ticket: AtomicU64,
     tick_at_ms: u64,
@@ -101,6 +105,8 @@ impl Process {
             clock_offset_ms: now.mono_ms - now_ms,
             published: Arc::new(table.snapshot()),
             writer: Writer::new(table, Default::default()),
+            twin: Twin::new(now),
+            thawed_ms: now_ms,
             sockets: BTreeMap::new(),
             last_ticket: AtomicU64::new(0),
             tick_at_ms: now_ms,
@@ -179,10 +185,14 @@ impl Process {
         let is_told = self.setup.fault != Some(Fault::StallIgnored);
         if is_told {
             self.writer.note_running(now, STEP_MS);
+            self.twin.writer.note_running(now, STEP_MS);
         }
         self.expired.clear();
         if now_ms >= self.tick_at_ms {
             self.tick(now_ms);
+        }
+        if self.frozen.is_some() {
+            self.thawed_ms = now_ms;
         }
         // Cores report only stalls that may make brokers reconnect, and perhaps after the tick.
         if let Some((since_ms, _)) = self.frozen.take()
@@ -190,7 +200,9 @@ impl Process {
             && now_ms - since_ms >= 2000
         {
             self.writer.core_stalled(now, now_ms - since_ms);
+            self.twin.writer.core_stalled(now, now_ms - since_ms);
         }
+        self.twin.act();
         self.act();
         self.handle_queued(now_ms);
         if now_ms >= self.follow_at_ms && self.published.should_follow(now.mono_ms) {
@@ -206,6 +218,8 @@ impl Process {
             Pace::default(),
         );
         run_to_end(self.writer.tick(now, 0, Phase::Serving, &pace));
+        run_to_end(self.twin.writer.tick(now, 0, Phase::Serving, &pace));
+        self.twin.act();
         self.tick_at_ms = now_ms + self.setup.tick_ms;
         self.act();
         if !Arc::ptr_eq(&before, &self.published) {
@@ -240,8 +254,10 @@ impl Process {
         };
         match message {
             Message::Heartbeat(cluster, addr) => {
-                let entry = self.published.live(cluster, &addr);
-                entry.inspect(|entry| _ = entry.live.touch(self.now(now_ms).mono_ms));
+                for tables in [&self.published, &self.twin.published] {
+                    let entry = tables.live(cluster, &addr);
+                    entry.inspect(|entry| _ = entry.live.touch(self.now(now_ms).mono_ms));
+                }
             }
             Message::Close => {
                 self.sockets.remove(&socket);
@@ -313,7 +329,9 @@ impl Process {
             opaque: 0,
             oneway: true,
         };
-        let (envelope, now) = (Envelope { origin, command }, self.now(now_ms));
+        let now = self.now(now_ms);
+        self.twin.apply(origin, &command, &self.published, now);
+        let envelope = Envelope { origin, command };
         run_to_end(
             self.writer
                 .apply(envelope, now, Phase::Serving, &Pace::default()),
@@ -325,7 +343,10 @@ impl Process {
         let mut last = None;
         while let Some(action) = run_to_end(self.writer.next_action(&Pace::default())) {
             match action {
-                Action::Publish(snapshot) => self.published = snapshot,
+                Action::Publish(snapshot) => {
+                    self.published = snapshot;
+                    self.twin.is_due.set(true);
+                }
                 Action::Perform(effects) => {
                     let is_closed = |conn| effects.close.contains(&conn);
                     self.sockets
