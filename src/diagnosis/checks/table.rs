@@ -106,8 +106,8 @@ checks! {
             "Correct namesrv.controllerAllow or the secret file, and send SIGHUP.";
         CONTROLLER_STORE_OUTDATED: Problem, "#controller",
             "Brokers report a master epoch that the controller does not know.",
-            "Start the controllers with the store that these brokers used last, or remove a stray broker with \
-             `mqadmin cleanBrokerMetadata`.";
+            "Start the controllers with the store that these brokers used last. Or stop a stray broker, and remove \
+             it with `mqadmin cleanBrokerMetadata -b ID` as docs/controller-repair.md says.";
         ELECTIONS_PAUSED: Problem, "#controller",
             "A controller is configured to replace no master.",
             "Set electMasterMaxRetryCount to 3.";
@@ -128,7 +128,7 @@ checks! {
             "A master has slaves, but no living one is in sync.",
             "Start a slave, and let it catch up. If it runs, check its network to the master and the controllers, and \
              that it does not have asyncLearner=true, because a learner never joins the sync-state set. \
-             Remove a retired one with `mqadmin cleanBrokerMetadata` as \
+             Remove a retired one with `mqadmin cleanBrokerMetadata -b ID` as \
              docs/brokers.md says.";
         NOT_READY: Problem, "",
             "The server is starting or stopping.",
