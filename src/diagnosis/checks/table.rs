@@ -241,7 +241,8 @@ checks! {
         TOO_FEW_REPLICAS: Problem, "",
             "With `--probe`: a master has fewer replicas than its release and settings demand for a send.",
             "Start a slave, and check that it reaches the master's brokerIP2 and haListenPort. To send with fewer \
-             copies meanwhile, relax the named setting with `mqadmin updateBrokerConfig`.";
+             copies meanwhile, relax the named setting with `mqadmin updateBrokerConfig -b ADDRESS`. Set it back \
+             afterwards, because the broker stores the change.";
         BROKER_STATE_UNKNOWN: Problem, "",
             "With `--probe`: a broker responds, but twice does not report its state within 10 seconds.",
             "Sends may still succeed, but the broker's disk and slaves are unchecked. Check the load on its CPUs and \
