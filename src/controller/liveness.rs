@@ -15,7 +15,7 @@ use super::lag::History;
 use super::options::Limits;
 use super::refusal::Refusal;
 use super::request::Heartbeat;
-use super::starts::Starts;
+use super::starts::{Progress, Starts};
 use super::watch::{Contact, Sender, Watch};
 
 /// A broker that gives up on a request closes its connection within this time.
@@ -318,10 +318,14 @@ impl Liveness {
     }
 
     /// Makes an election wait for the first heartbeat of a member of the sync-state set that asks to register.
-    pub(super) fn note_start(&mut self, name: &str, id: BrokerId, is_refused: bool, clock: &Clock) {
-        self.edit(name, |watch| {
-            watch.starts.note_request(id, is_refused, clock)
-        });
+    pub(super) fn note_start(
+        &mut self,
+        name: &str,
+        id: BrokerId,
+        progress: Progress,
+        clock: &Clock,
+    ) {
+        self.edit(name, |watch| watch.starts.note_request(id, progress, clock));
     }
 
     /// Remembers the last broker of the group whose registration was refused because of its id.

@@ -7,9 +7,12 @@ use super::clock::{CONNECT_MS, Clock};
 use super::event::BrokerId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
+pub(super) enum Progress {
     Registered,
     Refused,
+    /// The broker was refused while its id still sent punctual heartbeats. If it has moved, it asks again before those
+    /// time out. So no election waits for it yet.
+    Contested,
     /// The id has sent a heartbeat since a refusal, so the refused broker is a copy. No election waits for it.
     Copy,
 }
@@ -34,12 +37,11 @@ pub(super) struct Starts(Vec<Start>);
 impl Starts {
     pub(super) const NONE: Self = Self(Vec::new());
 
-    pub(super) fn note_request(&mut self, id: BrokerId, is_refused: bool, clock: &Clock) {
+    pub(super) fn note_request(&mut self, id: BrokerId, progress: Progress, clock: &Clock) {
         let before = self.0.extract_if(.., |start| start.id == id).last();
         let progress = match before.map(|start| start.progress) {
-            _ if !is_refused => Progress::Registered,
-            Some(Progress::Copy) => Progress::Copy,
-            _ => Progress::Refused,
+            Some(Progress::Copy) if progress != Progress::Registered => Progress::Copy,
+            _ => progress,
         };
         self.0.push(Start {
             id,
@@ -58,7 +60,9 @@ impl Starts {
     /// Whether an election must wait for the first heartbeat of this broker.
     pub(super) fn is_awaited(&self, id: BrokerId, clock: &Clock) -> bool {
         let mut recent = self.0.iter().filter(|start| start.is_recent(clock));
-        recent.any(|start| start.id == id && start.progress != Progress::Copy)
+        recent.any(|start| {
+            start.id == id && matches!(start.progress, Progress::Registered | Progress::Refused)
+        })
     }
 
     pub(super) fn expire(&mut self, clock: &Clock) {

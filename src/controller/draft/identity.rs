@@ -7,6 +7,7 @@ use crate::controller::groups::{FIRST_ID, Group, HOLD_PREFIX};
 use crate::controller::removed_groups::RemovedGroups;
 use crate::controller::request::Request;
 use crate::controller::response::{self, Response};
+use crate::controller::starts::Progress;
 use crate::controller::watch::Health;
 use crate::wire::codes::controller::response as code;
 use crate::wire::codes::response::SYSTEM_BUSY;
@@ -43,8 +44,15 @@ impl Draft<'_> {
             && let Some(ballot) = self.find(group)
             && ballot.group.sync_state_set.contains(id)
         {
-            let is_refused = ballot.objection(*id, address).is_some();
-            self.liveness.note_start(group, *id, is_refused, self.clock);
+            let owner = ballot.watch.sender(ballot.group, *id);
+            let progress = match ballot.objection(*id, address) {
+                None => Progress::Registered,
+                Some(_) if owner.is_some_and(|it| it.is_punctual(self.clock)) => {
+                    Progress::Contested
+                }
+                Some(_) => Progress::Refused,
+            };
+            self.liveness.note_start(group, *id, progress, self.clock);
         }
     }
 

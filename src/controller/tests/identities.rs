@@ -36,28 +36,24 @@ fn copy_of_a_living_broker_is_refused_and_reported_while_it_tries() {
     assert_eq!(conflict(&node), of_copy(1, Some("h:1")));
     node.run(2 * TIMEOUT_MS, &[1, 2]);
     assert_eq!((conflict(&node), &node.groups), (None, &before));
+
+    // Its tries delay no failover.
+    node.send(&register("a", 1, "copy:1"));
+    node.close(1);
+    assert_eq!(node.master(), (Some(2), 2));
 }
 
 #[test]
-fn tries_of_copies_delay_no_failover() {
-    for is_killed in [true, false] {
-        let mut node = Node::with_group(2);
-        let try_and_run = |node: &mut Node, living: &[BrokerId]| {
-            for id in [2, 1] {
-                assert_eq!(node.send(&register("a", id, "copy:1")).code, REFUSED);
-            }
-            node.run(5000, living);
-        };
-        try_and_run(&mut node, &[1, 2]);
-        if is_killed {
-            assert_eq!(node.send(&register("a", 1, "copy:1")).code, REFUSED);
-            node.close(1);
-        } else {
-            (0..2).for_each(|_| try_and_run(&mut node, &[2]));
-            node.run(2 * TICK_MS + SCAN_MS, &[2]);
+fn tries_of_copies_delay_no_failover_of_a_master_that_hangs() {
+    let mut node = Node::with_group(2);
+    for living in [&[1, 2][..], &[2], &[2]] {
+        for id in [2, 1] {
+            assert_eq!(node.send(&register("a", id, "copy:1")).code, REFUSED);
         }
-        assert_eq!(node.master(), (Some(2), 2));
+        node.run(5000, living);
     }
+    node.run(2 * TICK_MS + SCAN_MS, &[2]);
+    assert_eq!(node.master(), (Some(2), 2));
 }
 
 #[test]
@@ -68,9 +64,11 @@ fn election_waits_for_a_moved_master_that_is_refused() {
         if has_controller_restarted {
             node = Node::with(Options::default(), node.groups);
         }
-        node.run(8000, &[2]);
-        assert_eq!(node.send(&register("a", 1, "moved:1")).code, REFUSED);
-        node.run(5000, &[2]);
+        node.run(3000, &[2]);
+        for _ in 0..2 {
+            assert_eq!(node.send(&register("a", 1, "moved:1")).code, REFUSED);
+            node.run(5000, &[2]);
+        }
         assert_eq!(node.send(&register("a", 1, "moved:1")).code, 0);
         let longer = Heartbeat {
             max_offset: 104,
