@@ -18,6 +18,8 @@ use testkit::process::{poll, say};
 const TOPIC: &str = CLUSTER;
 /// A new master needs a moment to make its last messages readable.
 const READ_LIMIT: Duration = Duration::from_secs(20);
+/// A starting broker that has found no controller, or got no role, tries again after this time.
+pub(super) const START_RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Controller mode, short timers, and no features that only slow down a start.
 const SETTINGS: [&str; 15] = [
     "brokerId=-1",
@@ -35,6 +37,17 @@ const SETTINGS: [&str; 15] = [
     "timerWheelEnable=false",
     "messageIndexEnable=false",
     "reviveQueueNum=1",
+];
+/// These undo the short timers.
+pub(super) const DEFAULT_TIMERS: [&str; 8] = [
+    "controllerHeartBeatTimeoutMills=10000",
+    "syncBrokerMetadataPeriod=5000",
+    "syncControllerMetadataPeriod=10000",
+    "checkSyncStateSetPeriod=5000",
+    "haSendHeartbeatInterval=5000",
+    "haMaxTimeSlaveNotCatchup=15000",
+    "syncFlushTimeout=5000",
+    "slaveTimeout=3000",
 ];
 
 pub(super) struct Brokers {
@@ -122,6 +135,11 @@ impl Brokers {
         copy
     }
 
+    /// Gives a stopped broker a new address, as a pod gets one when it restarts.
+    pub(super) fn move_to_new_address(&mut self, index: usize, nodes: &Nodes) {
+        self.all[index] = self.copy_of(index, nodes);
+    }
+
     /// Kills both brokers before either can notice the other's death.
     pub(super) fn kill_both(&mut self) {
         self.all.iter().for_each(|it| it.signal("STOP"));
@@ -151,6 +169,20 @@ impl Brokers {
 
     pub(super) fn restart(&mut self, index: usize) {
         self.all[index].start(&self.peers);
+    }
+
+    /// Starts both brokers while no controller runs, and freezes them. After `CONT`, a broker registers within about
+    /// a second, however long its JVM has needed to start.
+    pub(super) fn restart_frozen(&mut self) {
+        thread::scope(|scope| {
+            for broker in &mut self.all {
+                scope.spawn(|| {
+                    broker.start(&self.peers);
+                    broker.signal("STOP");
+                });
+            }
+        });
+        thread::sleep(START_RETRY_PAUSE);
     }
 
     /// The group's state, which must follow from the last one: epochs never fall, and each epoch has
@@ -200,19 +232,27 @@ impl Brokers {
 
     /// Waits until 50 more messages are acknowledged.
     pub(super) fn wait_for_messages(&mut self) {
-        let mut acknowledged = || {
-            let (sent, failed) = counts(&self.client.ask("progress", LIMIT)[0]);
-            sent.saturating_sub(failed)
-        };
-        let wanted = acknowledged() + 50;
+        self.wait_for_acknowledgements(50);
+    }
+
+    pub(super) fn wait_for_acknowledgements(&mut self, count: usize) {
+        let wanted = self.acknowledged() + count;
         wait_slowly("messages are acknowledged", || {
-            (acknowledged() >= wanted).then_some(())
+            (self.acknowledged() >= wanted).then_some(())
         });
+    }
+
+    pub(super) fn acknowledged(&mut self) -> usize {
+        let (sent, failed) = self.sends();
+        sent.saturating_sub(failed)
     }
 
     /// The numbers of all sends so far, and of those that have failed.
     pub(super) fn sends(&mut self) -> (usize, usize) {
-        counts(&self.client.ask("progress", LIMIT)[0])
+        match &self.final_report {
+            Some(report) => counts(&report[0]),
+            None => counts(&self.client.ask("progress", LIMIT)[0]),
+        }
     }
 
     /// Freezes the master until the slave has taken over and accepts messages. No broker restarts.

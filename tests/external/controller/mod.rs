@@ -4,6 +4,7 @@
 //! controller and ours while it runs. The tests cover
 //! - failovers under kills and freezes (`failover.rs`);
 //! - partial partitions (`partitions.rs`);
+//! - restarts of the whole cluster (`restarts.rs`);
 //! - lost, copied and shortened stores, and cleaned ids (`disks.rs`);
 //! - the switch from Java and back, with its usual mistakes (`switch.rs`);
 //! - planned switches of a master under all kinds of sends (`planned`);
@@ -31,6 +32,7 @@ mod lockdown;
 mod nodes;
 mod partitions;
 mod planned;
+mod restarts;
 mod store;
 mod switch;
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::interop::page::get;
 use crate::interop::peers::Peers;
 use testkit::harness::{BOOT, Ended, Home};
 use testkit::java::program_log;
@@ -262,6 +263,19 @@ impl Node {
 
     pub(super) fn log(&self) -> PathBuf {
         self.home.join("namesrv.log")
+    }
+
+    /// The offset in the last heartbeat of the broker at this address.
+    pub(super) fn reported_offset(&self, broker: SocketAddr) -> Option<usize> {
+        let pages = SocketAddr::new(self.name_server.ip(), self.name_server.port() + 10);
+        // The pages open just after the boot line.
+        TcpStream::connect(pages).ok()?;
+        let page = get(&pages.to_string(), "/controller-groups");
+        let groups = page["groups"].as_array()?.iter();
+        let mut members = groups.flat_map(|group| group["members"].as_array().unwrap());
+        let address = broker.to_string();
+        let member = members.find(|member| member["brokerAddr"] == address)?;
+        member["maxOffset"].as_u64()?.try_into().ok()
     }
 
     /// Sends one request to the controller. Returns `None` if the node is down or frozen.

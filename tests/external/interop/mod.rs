@@ -59,6 +59,7 @@ pub(crate) mod languages;
 mod like;
 mod masters;
 pub(crate) mod network;
+pub(crate) mod page;
 pub(crate) mod peers;
 mod permission;
 pub(crate) mod probe;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use crate::controller::brokers::Brokers;
+use crate::controller::brokers::{Brokers, DEFAULT_TIMERS};
 use crate::controller::failover::program;
 use crate::controller::nodes::{CLAIM_ID, ELECT_MASTER, Nodes, Response, about, exchange};
 use crate::controller::with_release;
@@ -18,16 +18,6 @@ use testkit::peer::Peer;
 use testkit::process::say;
 use testkit::request::Request;
 
-const DEFAULT_TIMERS: [&str; 8] = [
-    "controllerHeartBeatTimeoutMills=10000",
-    "syncBrokerMetadataPeriod=5000",
-    "syncControllerMetadataPeriod=10000",
-    "checkSyncStateSetPeriod=5000",
-    "haSendHeartbeatInterval=5000",
-    "haMaxTimeSlaveNotCatchup=15000",
-    "syncFlushTimeout=5000",
-    "slaveTimeout=3000",
-];
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 
 /// Sets of controllers, with the bits in the order of [`Scene::controllers`].

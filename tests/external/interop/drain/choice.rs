@@ -7,12 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
 
 use serde_json::Value;
 
+use crate::interop::page::get;
 use crate::interop::peers::Peers;
 use testkit::harness::Server;
 use testkit::java::run_tool;
@@ -205,12 +204,4 @@ fn our_queues(why: &Value) -> Queues {
         }
     }
     queues
-}
-
-fn get(page: &str, path: &str) -> Value {
-    let mut stream = TcpStream::connect(page).unwrap();
-    write!(stream, "GET {path} HTTP/1.0\r\nHost: {page}\r\n\r\n").unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
-    serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
 }
