@@ -60,6 +60,8 @@ pub(super) struct Brokers {
     settings: Vec<String>,
     /// The last state that a controller has reported.
     seen: RefCell<Option<GroupState>>,
+    /// The number of producers so far. Each has its own message bodies.
+    producers: usize,
     /// The last report of the producer, once it has stopped.
     final_report: Option<Vec<String>>,
 }
@@ -113,24 +115,39 @@ impl Brokers {
             directory: directory.to_owned(),
             settings,
             seen: RefCell::default(),
+            producers: 0,
             final_report: None,
         };
         brokers.wait_for_sync(nodes);
         brokers
     }
 
+    /// The messages of earlier producers no longer count.
     pub(super) fn start_producer(&mut self) {
-        let stream = format!("stream {} {TOPIC} producer m", self.name_servers);
+        self.final_report = None;
         wait_slowly("the producer has a route", || {
+            // A producer that finds no route keeps its group's name, so each try needs another.
+            self.producers += 1;
+            let (servers, prefix) = (&self.name_servers, self.body_prefix());
+            let stream = format!("stream {servers} {TOPIC} producer-{prefix} {prefix}");
             self.client.try_ask(&stream, LIMIT).ok()
         });
         self.wait_for_messages();
     }
 
+    fn body_prefix(&self) -> String {
+        format!("m{}-", self.producers)
+    }
+
+    /// A broker at another address with an empty store. It does not run yet.
+    pub(super) fn new_host(&self, nodes: &Nodes) -> Broker {
+        let [port] = free_ports();
+        configured(&self.peers, &self.directory, port, nodes, &self.settings)
+    }
+
     /// A broker at another address with a copy of this one's store. It does not run yet.
     pub(super) fn copy_of(&self, index: usize, nodes: &Nodes) -> Broker {
-        let [port] = free_ports();
-        let copy = configured(&self.peers, &self.directory, port, nodes, &self.settings);
+        let copy = self.new_host(nodes);
         copy.copy_store_of(&self.all[index]);
         copy
     }
@@ -146,15 +163,14 @@ impl Brokers {
         self.all.iter_mut().for_each(Broker::kill);
     }
 
-    /// Call this when the group is removed, because its epochs then begin again.
+    /// Call this when the group is removed, because a new group of its name does not follow from it.
     pub(super) fn forget_state(&self) {
         self.seen.take();
     }
 
     /// Starts a third broker with these further settings, and waits until it is in sync.
     pub(super) fn add_slave(&self, nodes: &Nodes, more: &[&str]) -> Broker {
-        let [port] = free_ports();
-        let mut broker = configured(&self.peers, &self.directory, port, nodes, &self.settings);
+        let mut broker = self.new_host(nodes);
         broker.configure(more);
         broker.start(&self.peers);
         self.wait_for_state(nodes, "three brokers are in sync", |it| {
@@ -274,7 +290,8 @@ impl Brokers {
         let report = self.final_report.take();
         let report = report.unwrap_or_else(|| self.client.ask("stop", LIMIT));
         let (sent, failed) = counts(&report[0]);
-        let mut acknowledged: BTreeSet<_> = (0..sent).map(|number| format!("m{number}")).collect();
+        let prefix = self.body_prefix();
+        let mut acknowledged: BTreeSet<_> = (0..sent).map(|it| format!("{prefix}{it}")).collect();
         for failure in &report[1..] {
             assert!(
                 acknowledged.remove(failure.split(' ').next().unwrap()),
