@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{clean, with_pair};
 use crate::controller::brokers::Brokers;
-use crate::controller::nodes::Nodes;
+use crate::controller::nodes::{Nodes, wait_slowly};
 use crate::interop::peers::V5_5_1;
 
 /// Freezes the master, cleans the group, and lets a new host in the slave's place take a new producer's messages.
@@ -33,6 +33,34 @@ fn old_master_that_returns_without_a_restart_takes_no_message() {
         // Both brokers register with the NameServer twice in this time.
         sleep(Duration::from_secs(22));
         brokers.all[old].kill();
+        brokers.wait_for_messages();
+        assert_eq!(brokers.lost_messages().len(), 0);
+    });
+}
+
+#[test]
+#[ignore = "manual: needs Java and minutes"]
+fn old_host_that_joins_with_a_new_id_loses_no_message_of_the_new_master() {
+    with_pair(V5_5_1, |_, nodes, brokers, old| {
+        replace_group(nodes, brokers, old);
+        brokers.all[old].kill();
+        brokers.all[old].delete_identity();
+        brokers.restart(old);
+        let has_joined = wait_slowly("the old host has compared its log", || {
+            let is_in_sync = brokers.state(nodes)?.in_sync.len() == 2;
+            let is_foreign = brokers.all[old].logged("Failed to find a consistent point") > 0;
+            (is_in_sync || is_foreign).then_some(is_in_sync)
+        });
+        if !has_joined {
+            // The manual asks for an empty store.
+            brokers.all[old].kill();
+            brokers.all[old].delete_store();
+            brokers.restart(old);
+            brokers.wait_for_sync(nodes);
+        }
+        brokers.wait_for_messages();
+        brokers.all[1 - old].kill();
+        brokers.wait_for_master(nodes, old);
         brokers.wait_for_messages();
         assert_eq!(brokers.lost_messages().len(), 0);
     });
