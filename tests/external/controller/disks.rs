@@ -1,6 +1,7 @@
 //! Real brokers with lost, copied and shortened stores, and with cleaned ids.
 
 mod cleaned_group;
+mod lost_tail;
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};

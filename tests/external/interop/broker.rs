@@ -15,6 +15,7 @@ use testkit::java::program_log;
 use testkit::process::Process;
 
 const MAIN: &str = "org.apache.rocketmq.broker.BrokerStartup";
+const COMMIT_LOG: &str = "store/commitlog/00000000000000000000";
 const HEAP_MIB: u32 = 256;
 const START_LIMIT: Duration = Duration::from_secs(90);
 const END_LIMIT: Duration = Duration::from_secs(60);
@@ -192,17 +193,28 @@ impl Broker {
         assert!(copy.status().unwrap().success());
     }
 
-    /// Overwrites the last messages of a killed broker with zeros, as if they had never reached its disk.
-    pub(crate) fn lose_last_messages(&self, count: usize) {
-        let file = self.home.join("store/commitlog/00000000000000000000");
-        let mut log = fs::read(&file).unwrap();
+    /// The offset of each message in its log, and then the end of the log.
+    pub(crate) fn message_bounds(&self) -> Vec<usize> {
+        let log = fs::read(self.home.join(COMMIT_LOG)).unwrap();
         // Each message begins with its size.
         let next = |at: &usize| {
             let size = u32::from_be_bytes(*log[*at..].first_chunk().unwrap());
             (size > 0).then_some(at + size as usize)
         };
-        let bounds = Vec::from_iter(std::iter::successors(Some(0), next));
-        log[bounds[bounds.len() - 1 - count]..].fill(0);
+        std::iter::successors(Some(0), next).collect()
+    }
+
+    /// Overwrites the last messages of a killed broker with zeros, as if they had never reached its disk.
+    pub(crate) fn lose_last_messages(&self, count: usize) {
+        let bounds = self.message_bounds();
+        self.lose_messages_from(bounds[bounds.len() - 1 - count]);
+    }
+
+    /// The same for all messages from this offset of its log on.
+    pub(crate) fn lose_messages_from(&self, offset: usize) {
+        let file = self.home.join(COMMIT_LOG);
+        let mut log = fs::read(&file).unwrap();
+        log[offset..].fill(0);
         fs::write(file, log).unwrap();
     }
 
