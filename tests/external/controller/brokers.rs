@@ -163,7 +163,7 @@ impl Brokers {
         self.all.iter_mut().for_each(Broker::kill);
     }
 
-    /// Call this when the group is removed, because a new group of its name does not follow from it.
+    /// Call this after a clean, because the next state need not follow from the last one.
     pub(super) fn forget_state(&self) {
         self.seen.take();
     }
@@ -279,6 +279,12 @@ impl Brokers {
         self.wait_for_messages();
         self.all[master].signal("CONT");
         self.wait_for_sync(nodes);
+    }
+
+    /// Runs mqadmin with these arguments, and returns what it prints.
+    pub(super) fn admin(&mut self, arguments: &str) -> String {
+        let command = format!("admin {arguments}");
+        self.client.ask(&command, LIMIT).join("\n")
     }
 
     pub(super) fn stop_producer(&mut self) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::with_pair;
 use crate::controller::brokers::Brokers;
 use crate::controller::nodes::{Nodes, wait_slowly};
+use crate::interop::CLUSTER;
 use crate::interop::peers::V5_5_1;
 use testkit::process::poll;
 
@@ -62,5 +63,51 @@ fn master_with_less_than_its_slave_has_reported_waits_for_that_slave() {
         brokers.wait_for_messages();
         brokers.wait_for_sync(nodes);
         assert_eq!((has_won, brokers.lost_messages().len()), (false, 0));
+    });
+}
+
+/// The clean that `namesrv controller status` prints, with its placeholders filled in.
+fn printed_clean(nodes: &Nodes, brokers: &mut Brokers) -> String {
+    let (controller, name) = (nodes.all[0].controller, brokers.name().to_owned());
+    // The first commands of a JVM can spend their whole timeout on loading classes.
+    wait_slowly("mqadmin gets a response", || {
+        let printed = brokers.admin(&format!("getSyncStateSet -a {controller} -b {name}"));
+        printed.contains("#MasterEpoch").then_some(())
+    });
+    let command = wait_slowly("status prints a clean", || {
+        let status = nodes.run("status").stdout;
+        let words = status.split_whitespace().collect::<Vec<_>>().join(" ");
+        let mut commands = words
+            .split('`')
+            .filter_map(|it| it.strip_prefix("mqadmin "));
+        let clean = commands.find(|it| it.starts_with("cleanBrokerMetadata -b"));
+        clean.map(str::to_owned)
+    });
+    command
+        .replace("CONTROLLER", &controller.to_string())
+        .replace("CLUSTER", CLUSTER)
+        .replace("BROKER", &name)
+}
+
+/// Runs the clean once, and waits until the broker with this index takes a new producer's messages.
+fn assert_clean_elects(nodes: &Nodes, brokers: &mut Brokers, clean: &str, index: usize) {
+    let printed = brokers.admin(clean);
+    assert!(printed.contains("success"), "{clean}: {printed}");
+    // A clean shrinks the set of a group without a master, but keeps its epoch.
+    brokers.forget_state();
+    brokers.wait_for_master(nodes, index);
+    brokers.start_producer();
+}
+
+#[test]
+#[ignore = "manual: needs Java and minutes"]
+fn first_try_of_the_printed_clean_ends_the_wait_for_a_lost_slave() {
+    with_pair(V5_5_1, |_, nodes, brokers, master| {
+        let epoch = brokers.state(nodes).unwrap().master_epoch;
+        return_without_the_unreported_tail(nodes, brokers, master);
+        brokers.stop_producer();
+        assert!(!wins_alone(nodes, brokers, master, epoch));
+        let clean = printed_clean(nodes, brokers);
+        assert_clean_elects(nodes, brokers, &clean, master);
     });
 }
