@@ -111,3 +111,32 @@ fn first_try_of_the_printed_clean_ends_the_wait_for_a_lost_slave() {
         assert_clean_elects(nodes, brokers, &clean, master);
     });
 }
+
+#[test]
+#[ignore = "manual: needs Java and minutes"]
+fn first_try_of_the_printed_clean_ends_the_wait_for_a_lost_master() {
+    with_pair(V5_5_1, |_, nodes, brokers, master| {
+        let slave = 1 - master;
+        brokers.stop_producer();
+        let end = brokers.all[slave].message_bounds().pop();
+        wait_slowly("both brokers have reported all messages", || {
+            offsets(nodes, brokers, master).filter(|it| it.iter().all(|it| Some(*it) >= end))
+        });
+        // A lost host closes no connection, so the master keeps its role.
+        brokers.all[master].signal("STOP");
+        brokers.all[slave].kill();
+        brokers.all[slave].lose_last_messages(20);
+        // Before the master's timeout, the slave would get its role at once.
+        sleep(Duration::from_secs(6));
+        brokers.restart(slave);
+        let clean = printed_clean(nodes, brokers);
+
+        // The slave sends one heartbeat with each request, every five seconds. So it is overdue at this moment.
+        let refusals = brokers.all[slave].logged(REFUSED);
+        wait_slowly("the slave asks again", || {
+            (brokers.all[slave].logged(REFUSED) > refusals).then_some(())
+        });
+        sleep(Duration::from_millis(2500));
+        assert_clean_elects(nodes, brokers, &clean, slave);
+    });
+}
