@@ -2,7 +2,7 @@
 //!
 //! The brokers have their default timers, and the master acknowledges messages alone, as it does by default.
 
-use std::thread::sleep;
+use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
 use super::brokers::{Brokers, DEFAULT_TIMERS, START_RETRY_PAUSE};
@@ -12,7 +12,7 @@ use crate::interop::peers::V5_5_1;
 use testkit::process::say;
 
 use Part::{Controllers, Master, Slave};
-use Step::{Pause, Send, SlowHeartbeat, Start, Stop};
+use Step::{Kill, Pause, Send, SlowHeartbeat, Start, Stop};
 
 /// The brokers are named after their roles before the first stop.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +26,7 @@ enum Part {
 enum Step {
     /// Sends SIGTERM, and waits for the end.
     Stop(Part),
+    Kill(Part),
     Start(Part),
     /// Waits for 50 more acknowledged messages.
     Send,
@@ -81,6 +82,75 @@ fn moved_master_that_returns_after_its_slave_loses_no_message_under_three_contro
     });
 }
 
+const ALL_START_AT_ONCE: &[Step] = &[Start(Controllers), Start(Slave), Start(Master)];
+
+/// The orders besides those of the two tests above.
+const ORDERS: [Order; 7] = [
+    Order {
+        name: "master-is-late",
+        has_new_addresses: false,
+        ..MOVED_MASTER_IS_LATE
+    },
+    Order {
+        name: "moved-master-is-early",
+        starts: &[Start(Controllers), Start(Master), Pause(3), Start(Slave)],
+        ..MOVED_MASTER_IS_LATE
+    },
+    Order {
+        name: "controller-starts-last",
+        starts: &[Start(Slave), Start(Master), Start(Controllers)],
+        ..MOVED_MASTER_IS_LATE
+    },
+    Order {
+        name: "master-stops-first",
+        controllers: 3,
+        has_new_addresses: true,
+        stops: &[Stop(Master), Send, Stop(Controllers), Send, Stop(Slave)],
+        starts: &[Start(Controllers), Start(Master), Pause(6), Start(Slave)],
+        may_lose_messages: false,
+    },
+    Order {
+        name: "controllers-stop-last",
+        controllers: 3,
+        has_new_addresses: false,
+        stops: &[Stop(Slave), Send, Stop(Master), Stop(Controllers)],
+        starts: ALL_START_AT_ONCE,
+        may_lose_messages: false,
+    },
+    Order {
+        name: "all-are-killed",
+        controllers: 3,
+        has_new_addresses: true,
+        stops: &[Kill(Controllers), Kill(Slave), Send, Kill(Master)],
+        starts: ALL_START_AT_ONCE,
+        may_lose_messages: false,
+    },
+    Order {
+        name: "master-misses-the-election",
+        has_new_addresses: false,
+        starts: &[Start(Controllers), Start(Slave), Send, Start(Master)],
+        may_lose_messages: true,
+        ..MOVED_MASTER_IS_LATE
+    },
+];
+
+#[test]
+#[ignore = "manual: needs Java and a quarter of an hour; ORDER=all-are-killed runs one order"]
+fn whole_cluster_restarts_in_many_orders() {
+    let wanted = std::env::var("ORDER").ok();
+    let mut orders = Vec::from(ORDERS);
+    orders.retain(|order| wanted.as_ref().is_none_or(|name| name == order.name));
+    assert!(!orders.is_empty(), "no order is called {wanted:?}");
+    // Each order has its own thread, so the others print their figures after a failure too.
+    let fails = |order: Order| thread::spawn(move || restart(order)).join().is_err();
+    let failed: Vec<_> = orders
+        .into_iter()
+        .filter(|it| fails(*it))
+        .map(|it| it.name)
+        .collect();
+    assert!(failed.is_empty(), "{failed:?}");
+}
+
 struct Cluster {
     nodes: Nodes,
     brokers: Brokers,
@@ -106,6 +176,10 @@ impl Cluster {
                     self.brokers.all[index].wait_for_end();
                 }
                 None => nodes.for_each(|index| self.nodes.stop(index)),
+            },
+            Kill(part) => match self.broker_index(part) {
+                Some(index) => self.brokers.all[index].kill(),
+                None => nodes.for_each(|index| self.nodes.kill(index)),
             },
             Start(part) => match self.broker_index(part) {
                 Some(index) => self.brokers.all[index].signal("CONT"),
