@@ -12,13 +12,14 @@ use crate::console;
 use crate::drive::jvm;
 use crate::drive::server::default_target;
 use crate::find_max::{FindMaxArgs, find_max};
+use crate::interrupt;
 use crate::like::{Like, memory_advice, server_to_start};
 use crate::options::{Options, expand_scenario};
 use crate::report::metric::METRICS;
 use crate::report::page::parse_path;
 use crate::report::result::RunResult;
 use crate::report::text::summary;
-use crate::run::Target;
+use crate::run::{Progress, Target};
 use crate::stop::Stop;
 
 /// The options that `-h` shows.
@@ -100,7 +101,8 @@ Verdicts and exit codes:
   1                    the run could not take place, or a real broker joined
   2                    wrong options
   3  NO VERDICT        a threshold is inconclusive, usually because of stalls of the machine or loadgen's
-                       own lag; the result names a command that helps
+                       own lag; the result names a command that helps. Or SIGINT or SIGTERM has ended a
+                       single run, whose result is then partial
   4  WRONG ANSWERS     the server showed something other than what the brokers registered, or went away
   5  SLOW SERVER       more than 1 in 200 requests of one kind were slow (see --slow), a mass start
                        took longer than --visible-within, or a herd longer than its limit (--poll-sync)
@@ -121,10 +123,10 @@ A result, explained:
   request (code)     sent  per second     p50     p99
   route read (105)  19987         333  105 us  512 us
       Half of the reads took 105 us or less, and 99 % took 512 us or less.
-  threshold                          value  limit  excluded  result
-  route read slower than 10ms  12 of 19987     99        31  passed
-      The server was too slow for 12 reads, and 99 are allowed. Another 31 were slow only because the
-      machine stalled or loadgen lagged. The worst threshold decides the verdict."
+  threshold                          found  excluded  counted  limit  result
+  route read slower than 10ms  43 of 19987        31       12     99  passed
+      43 reads were slow, 31 of them only because the machine stalled or loadgen lagged. The other 12
+      count, and 99 are allowed. The worst threshold decides the verdict."
     )
 }
 
@@ -168,7 +170,7 @@ fn execute() -> Result<i32, Box<dyn Error>> {
     }
 }
 
-fn run_once(cli: Cli, is_given: impl Fn(&str) -> bool) -> Result<i32, Box<dyn Error>> {
+fn run_once(mut cli: Cli, is_given: impl Fn(&str) -> bool) -> Result<i32, Box<dyn Error>> {
     let baseline = cli.baseline.as_deref().map(RunResult::read).transpose()?;
     let mut options = baseline
         .as_ref()
@@ -202,6 +204,8 @@ fn run_once(cli: Cli, is_given: impl Fn(&str) -> bool) -> Result<i32, Box<dyn Er
         single::prepare(baseline, &mut options)?;
     }
     cli.output.check_folders()?;
+    interrupt::catch()?;
+    let progress = Progress::start(cli.output.quiet, "setup: waiting for the server");
     let mut target = Target::new(&options)?;
     let is_size_given = cli.like.is_some() || baseline.is_some() || is_given("brokers");
     if !is_size_given && let Some(brokers) = target.fewer_brokers(&options) {
@@ -210,13 +214,22 @@ fn run_once(cli: Cli, is_given: impl Fn(&str) -> bool) -> Result<i32, Box<dyn Er
             "With --brokers {brokers}, because this machine may not keep up with the lists of {wanted}."
         ));
     }
+    drop(progress);
     let is_cold = jvm::stays_cold(target.server_pid(options.pid), options.warmup.0);
     if is_cold && !cli.output.quiet {
         jvm::warn("the server", &jvm::warmup_option());
     }
     let mut run = target.run(options, cli.output.quiet, cli.hlog.as_deref())?;
     run.void = is_cold.then(jvm::void_reason_of_run);
-    if let Some(advice) = memory_advice(&run).filter(|_| cli.like.is_some()) {
+    if run.partial.is_some() {
+        // A condition that passes on a part of the run would prove nothing.
+        cli.output.fail_if.clear();
+    } else {
+        // The progress of the clean-up must not follow the verdict.
+        drop(target);
+    }
+    let has_peak = cli.like.is_some() && run.partial.is_none();
+    if let Some(advice) = memory_advice(&run).filter(|_| has_peak) {
         console::print(format!("{advice}\n"));
     }
     console::print(summary(&run).trim_end());

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `units`, `console`, `stop` | times and shares, printing, and errors with an exit code |
 //! | `host`, `options` | the machine, and the options of a run |
+//! | `advice`, `interrupt` | the commands that loadgen advises, and the signals that end a run early |
 //! | `access` | TLS and signatures |
 //! | `plan` | the requests and their schedule, derived from the options alone |
 //! | `judge` | checks responses and latencies, and detects stalls of the machine |
@@ -29,6 +30,7 @@
 )]
 
 mod access;
+mod advice;
 #[doc(hidden)]
 pub mod cli;
 #[doc(hidden)]
@@ -40,6 +42,7 @@ mod failover;
 mod find_max;
 #[doc(hidden)]
 pub mod host;
+mod interrupt;
 #[doc(hidden)]
 pub mod judge;
 mod like;

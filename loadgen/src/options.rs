@@ -456,7 +456,10 @@ impl Options {
         let implied = Self::parse(given.map(String::as_str))
             .unwrap_or_default()
             .words();
-        words.retain(|word| !defaults.contains(word) || !implied.contains(word));
+        let is_given_slow = |word: &str| self.has_given_slow && word.starts_with("--slow=");
+        words.retain(|word| {
+            !defaults.contains(word) || !implied.contains(word) || is_given_slow(word)
+        });
         let words = words.iter().flat_map(|word| word.splitn(2, '='));
         shlex::try_join(["loadgen"].into_iter().chain(words)).unwrap_or_default()
     }
@@ -564,6 +567,13 @@ mod tests {
             let repeated = Options::parse(options.command().split(' ').skip(1));
             assert_eq!(repeated.unwrap(), options);
         }
+    }
+
+    #[test]
+    fn a_command_keeps_a_given_limit_that_equals_the_default() {
+        let mut options = Options::parse(["--slow=10ms"]).unwrap();
+        options.has_given_slow = true;
+        assert_eq!(options.command(), "loadgen --slow 10ms");
     }
 
     #[test]

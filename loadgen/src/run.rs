@@ -4,6 +4,7 @@
 mod collect;
 mod cpus;
 mod memory;
+mod progress;
 
 use std::error::Error;
 use std::path::Path;
@@ -16,6 +17,7 @@ use namesrv::rt::{raise_descriptor_limit, usable_cpus};
 
 use self::collect::Collector;
 pub(crate) use self::cpus::choose_cpus;
+pub(crate) use self::progress::Progress;
 use crate::access::Access;
 use crate::console;
 use crate::drive::capacity::drivable_brokers;
@@ -24,6 +26,7 @@ use crate::drive::server::{SERVER_OPTION, Server};
 use crate::drive::{frame_limit, local_ports, real_brokers};
 use crate::failover::{self, Failover};
 use crate::host;
+use crate::interrupt;
 use crate::judge::run::Run;
 use crate::judge::verdict::Machine;
 use crate::options::Options;
@@ -44,6 +47,7 @@ const DESCRIPTORS_PER_CORE: u64 = 8;
 /// File descriptors reserved per CPU for detecting machine stalls. On each CPU, the detector opens one file
 /// per monitored thread.
 const DESCRIPTORS_PER_CPU: u64 = 24;
+const CLEAN_UP: &str = "clean-up: removing the simulated brokers";
 
 /// The server under test, for one run or several.
 #[derive(Debug)]
@@ -55,6 +59,10 @@ pub(crate) struct Target {
     pub(crate) tool_cpus: Vec<usize>,
     /// The most recent run. Its simulated brokers may still have to be unregistered from the server.
     last_run: Option<Arc<Run>>,
+    /// Whether the most recent run has left the wait for the removal of its brokers to `drop`.
+    has_deferred_removal: bool,
+    /// Whether the most recent run showed no progress.
+    is_quiet: bool,
 }
 
 /// Unregisters the simulated brokers, unless loadgen started the server itself.
@@ -63,8 +71,16 @@ pub(crate) struct Target {
 /// runs, a delayed unregistration could remove a broker that the next run has just registered.
 impl Drop for Target {
     fn drop(&mut self) {
-        let last_run = self.last_run.as_deref().filter(|_| !self.server.is_ours());
-        if let Some(Err(error)) = last_run.map(unregister_all) {
+        let Some(run) = self.last_run.as_deref().filter(|_| !self.server.is_ours()) else {
+            return;
+        };
+        let progress = Progress::start(self.is_quiet, CLEAN_UP);
+        let removed = self.has_deferred_removal.then(|| remove_brokers(run));
+        let unregistered = removed.transpose().map(|_| unregister_all(run));
+        drop(progress);
+        if let Err(why) = &unregistered {
+            console::log(why);
+        } else if let Ok(Err(error)) = unregistered {
             console::log(format!(
                 "the simulated brokers are gone, but could not be unregistered: {error}"
             ));
@@ -102,6 +118,8 @@ impl Target {
             access,
             tool_cpus,
             last_run: None,
+            has_deferred_removal: false,
+            is_quiet: true,
         };
         warn_of_debug_build(target.server_pid(options.pid));
         Ok(target)
@@ -149,6 +167,8 @@ impl Target {
             .into());
         }
         let addr = self.server.addr;
+        self.is_quiet = is_quiet;
+        let progress = Progress::start(is_quiet, "setup: preparing the cluster");
         if let Some(last_run) = self.last_run.as_deref().filter(|_| self.server.is_ours()) {
             remove_brokers(last_run)?;
         }
@@ -166,8 +186,8 @@ impl Target {
         let mut run = Run::new(plan, addr);
         run.access = self.access.clone();
         let run = &Arc::new(run);
-        let failover = self.start_failover(run, is_quiet)?;
-        let collector = Collector::new(run, &mut self.server, machine, hlog, is_quiet);
+        let failover = self.start_failover(run, &progress)?;
+        let collector = Collector::new(run, &mut self.server, machine, hlog, &progress);
         let result = thread::scope(|scope| {
             let (_running, stop) = channel();
             scope.spawn(move || real_brokers::watch(run, &stop));
@@ -175,12 +195,13 @@ impl Target {
                 .measure()
                 .inspect_err(|error| run.abort(error.to_string()))
         });
-        // The lines of the progress have moved the first warning out of sight.
-        if !is_quiet {
-            warn_of_debug_build(server_pid);
-        }
         self.last_run = Some(Arc::clone(run));
+        // An interrupted run may soon be killed, so it writes its result first.
+        self.has_deferred_removal = interrupt::is_received();
+        drop(progress);
+        let progress = Progress::start(is_quiet, CLEAN_UP);
         if !self.server.is_ours()
+            && !self.has_deferred_removal
             && let Err(why) = remove_brokers(run)
         {
             console::log(why);
@@ -190,7 +211,13 @@ impl Target {
         result.engine.clone_from(&self.server.engine);
         result.server_version.clone_from(&self.server.version);
         if let Some(failover) = failover {
+            progress.step("checking the controller's groups");
             failover.finish(&mut result)?;
+        }
+        drop(progress);
+        // The lines of the progress have moved the first warning out of sight.
+        if !is_quiet {
+            warn_of_debug_build(server_pid);
         }
         Ok(result)
     }
@@ -198,17 +225,15 @@ impl Target {
     fn start_failover(
         &self,
         run: &Arc<Run>,
-        is_quiet: bool,
+        progress: &Progress,
     ) -> Result<Option<Failover>, Box<dyn Error>> {
         let controller = self.server.controller;
         let Some(addr) = controller.filter(|_| run.plan.options.has_controller()) else {
             return Ok(None);
         };
-        if !is_quiet {
-            console::log(format!(
-                "setup: the brokers get their ids and roles from the controller at {addr}"
-            ));
-        }
+        progress.show(format!(
+            "setup: the brokers get their ids and roles from the controller at {addr}\n"
+        ));
         Failover::start(run, addr, self.tool_cpus.last().copied()).map(Some)
     }
 }

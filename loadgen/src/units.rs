@@ -109,6 +109,11 @@ pub(crate) fn round(value: f64) -> f64 {
     (value * 1000.0).round() / 1000.0
 }
 
+/// Formats a time as seconds, with one decimal at most and without a unit.
+pub(crate) fn seconds_text(time: Nanos) -> String {
+    ((time as f64 / 1e8).round() / 10.0).to_string()
+}
+
 pub(crate) fn percent(share: f64) -> String {
     format!("{:.1} %", share * 100.0)
 }

@@ -15,12 +15,13 @@ use super::Message;
 use super::broker::{Broker, Effect};
 use super::buffers::Buffers;
 use super::capacity::{LISTED_BYTES, LISTED_MEMBER_BYTES, RECEIVE_BYTES};
-use super::conn::{Arrival, Conn, Held, InFlight, Link, decrypt};
+use super::conn::{Arrival, Conn, Held, Link, decrypt};
 use super::inbound::{Denied, TooLarge};
 use super::lag::WorkClock;
 use crate::host;
+use crate::interrupt;
 use crate::judge::lists::KnownEntries;
-use crate::judge::measure::{End, Milestone, RECORD_DELAY, Recorder, Sent, Timing};
+use crate::judge::measure::{Milestone, RECORD_DELAY, Recorder, Sent, Timing};
 use crate::judge::merged::MergedTables;
 use crate::judge::run::Run;
 use crate::judge::{Fault, JudgeQueue, KnownAnswers, WATCH_BY_ROUTE, herd};
@@ -200,6 +201,9 @@ impl Core {
             self.stage = Stage::Over;
             return;
         }
+        if interrupt::is_received() && !self.is_over() {
+            self.stage = Stage::Draining;
+        }
         let now = host::now();
         self.run.note_wrong(&self.recorder.findings.examples);
         while let Some(known) = self.verifier_queue.next_right() {
@@ -244,21 +248,7 @@ impl Core {
                     self.stage = Stage::Draining;
                 }
             }
-            Stage::Draining => {
-                let mut conns = self.conns.iter().filter(|conn| conn.allowance.is_none());
-                if conns.all(|conn| {
-                    let mut requests = conn.in_flight.iter();
-                    requests.all(|request| conn.has_timed_out(request, &self.run, now))
-                }) {
-                    self.count_unanswered(now);
-                    self.report(Nanos::MAX);
-                    self.run.samples().add(&self.recorder.samples);
-                    self.verifier_queue.close();
-                    let findings = Box::new(std::mem::take(&mut self.recorder.findings));
-                    let _ = self.messages.send(Message::Ended(findings));
-                    self.stage = Stage::Over;
-                }
-            }
+            Stage::Draining => self.drain(now),
             Stage::Over => {}
         }
     }
@@ -539,7 +529,7 @@ impl Core {
         }
     }
 
-    fn report(&mut self, now: Nanos) {
+    pub(super) fn report(&mut self, now: Nanos) {
         let mut interval = self.recorder.take(now);
         let (began, cpu_began) = self.second_began;
         let (ended, cpu) = (host::now(), host::thread_cpu());
@@ -549,36 +539,5 @@ impl Core {
         // Sending fails only if the run has failed and the main thread no longer listens.
         let second = Message::Second(self.second, Box::new(interval));
         let _ = self.messages.send(second);
-    }
-
-    /// Records the requests that are still unanswered at the end of the run. Also ends unfinished
-    /// measurements at `now`, such as the time until a broker appears in a route.
-    fn count_unanswered(&mut self, now: Nanos) {
-        let starting = self.brokers.iter().filter_map(Broker::start_milestone);
-        let mut open: Vec<_> = starting.collect();
-        open.extend(
-            self.due_starts
-                .drain(..)
-                .map(|(_, due)| (Milestone::BrokerVisible, due)),
-        );
-        for conn in &mut self.conns {
-            open.extend(conn.unverified.iter().filter_map(|sent| sent.milestone));
-            for held in conn.held.drain(..) {
-                self.recorder.end_hold(held.due, now, false);
-            }
-            for InFlight {
-                mut sent, timing, ..
-            } in conn.take_requests()
-            {
-                open.extend(sent.milestone);
-                // Count unanswered warm-up requests too. Skip slow readers (connections with an `allowance`),
-                // which are never measured.
-                sent.is_measured |= conn.allowance.is_none();
-                self.recorder.finish(sent, timing, now, End::Unanswered);
-            }
-        }
-        for (milestone, from) in open {
-            self.recorder.findings.reach(milestone, from, now);
-        }
     }
 }

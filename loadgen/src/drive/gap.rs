@@ -43,7 +43,7 @@ pub(crate) fn measure(run: &Run, stopped_at: Nanos, end: Nanos) -> Findings {
     let mut findings = Findings::default();
     let mut open: Vec<u32> = (0..run.plan.topology.topics.len() as u32).collect();
     let mut reached = vec![[None; MILESTONES.len()]; open.len()];
-    while !open.is_empty() && host::now() < end {
+    while !open.is_empty() && host::now() < end && !run.is_cut_short() {
         let began = Instant::now();
         let mut reads = Vec::new();
         // Ignore errors, which are expected while the server is down. The next iteration retries.
@@ -62,6 +62,10 @@ pub(crate) fn measure(run: &Run, stopped_at: Nanos, end: Nanos) -> Findings {
         let since_stop = Duration::from_nanos(host::now() - stopped_at);
         let pause = (2 * began.elapsed()).max(PAUSE).max(since_stop / 100);
         thread::sleep(pause.min(time_until(end)));
+    }
+    if !open.is_empty() && host::now() < end {
+        // The run was cut short, so the time of the recovery is unknown.
+        return findings;
     }
     match run.back_at() {
         Some(back_at) => findings.reach(Milestone::ServerBack, stopped_at, back_at),

@@ -11,6 +11,7 @@ pub(crate) mod capacity;
 pub(crate) mod command;
 mod conn;
 mod core;
+mod drain;
 mod encoding;
 pub(crate) mod frame_limit;
 pub(crate) mod gap;

@@ -131,13 +131,26 @@ impl Cluster {
     }
 
     async fn run_scenario(self: &Rc<Self>, stop: &Receiver<()>) -> io::Result<()> {
-        let is_stopped = || stop.try_recv() == Err(TryRecvError::Disconnected);
+        let is_partial = Cell::new(false);
+        let is_stopped = || {
+            let received = stop.try_recv();
+            is_partial.set(is_partial.get() || received.is_ok());
+            received != Err(TryRecvError::Empty)
+        };
+        let report_partial = || {
+            let outcome = self.elections.borrow_mut().take_outcome();
+            let _ = self.report.send(Ok(Some(outcome)));
+            Ok(())
+        };
         let (run, options) = (&self.run, &self.run.plan.options);
         self.wait_for_leader().await?;
         for _ in 0..GROUP_START_CONCURRENCY {
             self.spawn(Rc::clone(self).start_groups());
         }
-        while self.started_groups.get() < run.plan.topology.groups && !is_stopped() {
+        while self.started_groups.get() < run.plan.topology.groups
+            && !is_stopped()
+            && !run.is_cut_short()
+        {
             sleep(POLL_INTERVAL).await;
         }
         let _ = self.report.send(Ok(None));
@@ -145,7 +158,10 @@ impl Cluster {
         let is_due = |start: Nanos| host::now() >= start + run.phases.disturbed_from;
         while !run.started_at().is_some_and(is_due) {
             if is_stopped() {
-                return Err(io::Error::other("the run ended before the masters died"));
+                return match is_partial.get() {
+                    true => report_partial(),
+                    false => Err(io::Error::other("the run ended before the masters died")),
+                };
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -161,6 +177,9 @@ impl Cluster {
         let deadline = died_at + heartbeat_timeout(options) + ELECTION_TIMEOUT;
         let is_settled = || self.elections.borrow().is_settled() || host::now() > deadline;
         while !(is_stopped() && is_settled()) {
+            if is_partial.get() {
+                return report_partial();
+            }
             sleep(POLL_INTERVAL).await;
         }
         let link = Link::connect(self.controller).await?;
@@ -195,6 +214,9 @@ impl Cluster {
                 Ok(found) => io::Error::other(found.refusal(request::GET_REPLICA_INFO)),
                 Err(error) => error,
             };
+            if self.run.is_cut_short() {
+                return Ok(());
+            }
             if host::now() > deadline {
                 return Err(error);
             }

@@ -192,6 +192,11 @@ impl Elections {
                 self.fault(Fault::Unanswered, number as u32, detail);
             }
         }
+        self.take_outcome()
+    }
+
+    /// The findings so far, in which an open election is no fault.
+    pub(super) fn take_outcome(&mut self) -> Outcome {
         std::mem::take(&mut self.outcome)
     }
 }

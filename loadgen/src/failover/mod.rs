@@ -33,7 +33,8 @@ type Progress = Result<Option<Outcome>, String>;
 
 pub(crate) struct Failover {
     progress: Receiver<Progress>,
-    /// Shutdown signal for the controller traffic thread. Dropping it tells the thread to finish.
+    /// Shutdown signal for the controller traffic thread. Dropping it tells the thread to finish. A message
+    /// before that tells it not to wait for elections.
     running: Sender<()>,
 }
 
@@ -93,8 +94,16 @@ impl Failover {
     /// Waits for pending elections, checks every group's master once more, and adds the findings
     /// and thresholds for the controller to `result`.
     pub(crate) fn finish(self, result: &mut RunResult) -> Result<(), Box<dyn Error>> {
+        let is_partial = result.partial.is_some();
+        if is_partial {
+            let _ = self.running.send(());
+        }
         drop(self.running);
-        let outcome = self.progress.recv()??;
+        let outcome = match self.progress.recv()? {
+            // The signal that interrupts loadgen often ends the server too.
+            Err(_) if is_partial => return Ok(()),
+            outcome => outcome?,
+        };
         let outcome = outcome.ok_or("the controller's part has no outcome")?;
         result.add_thresholds(thresholds(&result.options, &outcome));
         amend(result, &outcome);

@@ -16,6 +16,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use serde::Serialize;
 
+use crate::advice::{BEFORE_COMMAND, command_with};
 use crate::judge::Fault;
 use crate::judge::stalls::{Stall, Stalls};
 use crate::options::Options;
@@ -181,26 +182,26 @@ impl LagReport {
         text
     }
 
-    /// Returns advice for the user: flags that simulate a smaller cluster, so that loadgen can keep up.
+    /// Returns advice for the user: a command that simulates a smaller cluster, so that loadgen can keep up.
     ///
     /// The suggested cluster has at most half as many brokers. That cuts broker list traffic to a quarter,
     /// because both the number of lists and their size are halved.
     pub(crate) fn smaller_cluster(&self, options: &Options) -> String {
         let brokers = (options.brokers / 2).min(self.drivable_brokers.unwrap_or(u32::MAX));
-        let mut text = format!(
-            "simulate a smaller cluster: loadgen --brokers {}",
-            brokers.max(1)
-        );
+        let mut changes = vec![("--brokers", brokers.max(1).to_string())];
         match options.rate {
             Some(rate) if rate > f64::from(options.brokers) => {
-                text += &format!(" --rate {:.0}", rate / 2.0);
+                changes.push(("--rate", format!("{:.0}", rate / 2.0)));
             }
             None if options.clients > options.brokers => {
-                text += &format!(" --clients {}", options.clients / 2);
+                changes.push(("--clients", (options.clients / 2).to_string()));
             }
             _ => {}
         }
-        text
+        format!(
+            "simulate a smaller cluster{BEFORE_COMMAND}{}",
+            command_with(&changes)
+        )
     }
 }
 

@@ -16,6 +16,7 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use crate::host;
+use crate::interrupt;
 use crate::judge::lag::{BEHIND, LagTracker};
 use crate::judge::limits::Limits;
 use crate::judge::samples::{Cause, Phase, RECOVERY_TIME, Samples};
@@ -502,6 +503,10 @@ impl Recorder {
     }
 
     pub(crate) fn fault(&mut self, fault: Fault, detail: impl Into<String>) {
+        // The signal that interrupts loadgen often ends the server too.
+        if interrupt::is_received() && matches!(fault, Fault::Closed | Fault::CutFrame) {
+            return;
+        }
         self.lag.note_fault(fault, host::now());
         self.findings.fault(Finding::new(fault, detail));
     }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::access::Access;
 use crate::host;
+use crate::interrupt;
 use crate::judge::answers::Truth;
 use crate::judge::herd::Herds;
 use crate::judge::lag::{LagTracker, can_follow_lag};
@@ -79,6 +80,11 @@ impl Run {
 
     pub(crate) fn abort_reason(&self) -> Option<&str> {
         self.abort_reason.get().map(String::as_str)
+    }
+
+    /// Whether the run ends before its time, because it was aborted or interrupted.
+    pub(crate) fn is_cut_short(&self) -> bool {
+        self.abort_reason().is_some() || interrupt::is_received()
     }
 
     /// Saves the run's first wrong response, so that it can be printed before the run ends. Skips findings

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use self::threshold::Threshold;
 use crate::judge::stalls::Stalled;
+use crate::units::percent;
 
 /// CPU utilization above which loadgen is assumed to be unable to keep up.
 pub(crate) const BUSY_LIMIT: f64 = 0.97;
@@ -78,6 +79,20 @@ pub struct Machine {
     pub other_programs_share: Option<f64>,
     /// Utilization of loadgen: its busy time as a share of the total.
     pub tool_busy_share: f64,
+}
+
+impl Machine {
+    /// Says who took CPU time away, such as "the host took 5.0 % of the CPU time".
+    pub(crate) fn takers(&self) -> impl Iterator<Item = String> {
+        let others = self.other_programs_share.unwrap_or(0.0);
+        [
+            (self.stolen_share, "the host took"),
+            (others, "other programs used"),
+        ]
+        .into_iter()
+        .filter(|(share, _)| *share >= 0.001)
+        .map(|(share, taker)| format!("{taker} {} of the CPU time", percent(share)))
+    }
 }
 
 /// Returns the worst verdict among `rows`, and a reason for each threshold that did not pass, worst first.

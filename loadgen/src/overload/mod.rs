@@ -62,13 +62,13 @@ struct Sample {
 
 impl Sample {
     /// Samples the server's CPU time and the broker list traffic. First sleeps until `offset`, measured from
-    /// the start of the warm-up. Returns `None` if the run is aborted or the server has exited.
+    /// the start of the warm-up. Returns `None` if the run is cut short or the server has exited.
     fn take_at(run: &Run, pid: i32, offset: Nanos) -> Option<Self> {
         while run
             .started_at()
             .is_none_or(|start| host::now() < start + offset)
         {
-            if run.abort_reason().is_some() {
+            if run.is_cut_short() {
                 return None;
             }
             thread::sleep(POLL);
@@ -122,7 +122,7 @@ pub(crate) fn throttle_server(run: &Run, server: Started) -> Option<ThrottledCpu
     let factor = run.plan.options.overload_factor();
 
     let until = run.started_at()? + phases.disturbed_until;
-    let should_continue = || host::now() < until && run.abort_reason().is_none();
+    let should_continue = || host::now() < until && !run.is_cut_short();
     let total =
         throttle(server, lists_share / factor, should_continue).filter(|total| total.wall > 0)?;
     let share = |time: Nanos| time as f64 / total.wall as f64;

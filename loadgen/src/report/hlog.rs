@@ -36,6 +36,10 @@ impl HistogramLog {
             .map_err(|error| format!("--hlog: {error}"))
     }
 
+    pub(crate) fn comment(&mut self, text: &str) -> Result<(), String> {
+        writeln!(self.file, "#{text}").map_err(|error| format!("--hlog: {error}"))
+    }
+
     fn write(&mut self, from: Nanos, interval: &Interval) -> Result<(), Box<dyn Error>> {
         let mut builder = IntervalLogWriterBuilder::new();
         builder.with_max_value_divisor(1000.0);

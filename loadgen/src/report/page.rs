@@ -239,6 +239,7 @@ fn overview(run: &Run<'_>) -> String {
         ""
     };
     let time = match (result.is_paired(), options.closed) {
+        (false, _) if result.partial.is_some() => "until the interruption",
         (false, _) => &format!("for {}", options.duration),
         (true, true) => "in phases; the route reads and the CPU time are those of the closed loop",
         (true, false) => "in phases; the route reads and the CPU time are those of single reads",
@@ -290,7 +291,7 @@ fn decades<'a>(curves: &[Curve]) -> Axis<'a> {
 
 /// Returns the events to mark in the charts. A short run can end before the last ones are due.
 fn events_within_run(result: &RunResult) -> impl Iterator<Item = (f64, String)> {
-    let end_s = result.options.duration.0 as f64 / 1e9;
+    let end_s = result.measured_s();
     let events = planned_events(result).into_iter();
     events.filter(move |(at_s, _)| *at_s < end_s)
 }
@@ -337,7 +338,7 @@ fn over_time<'a>(title: &'a str, text: &str, runs: &[Run<'_>], curves: Vec<Curve
     if runs.iter().any(|run| run.result.machine.stalls.count > 0) {
         legend += &key(STALLED, "the machine stalled");
     }
-    let durations = results().map(|result| result.options.duration.0 as f64 / 1e9);
+    let durations = results().map(RunResult::measured_s);
     let end = durations.fold(1.0, f64::max).ceil();
     let mut events: Vec<_> = results().flat_map(events_within_run).collect();
     events.sort_by(|a, b| a.0.total_cmp(&b.0));

@@ -15,7 +15,7 @@ use crate::judge::verdict::threshold::Threshold;
 use crate::judge::verdict::{BUSY_LIMIT, Machine, Verdict, conclude};
 use crate::options::Options;
 use crate::plan::request::Op;
-use crate::report::sections::{Checked, Overload, Traffic};
+use crate::report::sections::{Checked, Overload, Partial, Traffic};
 use crate::units::round;
 
 pub(crate) const FORMAT: &str = "loadgen-run";
@@ -48,6 +48,9 @@ pub struct RunResult {
     pub reasons: Vec<String>,
     /// Why the figures and the verdict say nothing about the server's speed.
     pub(crate) void: Option<String>,
+    /// Set if the run was interrupted. Its verdict is then `Unclear` or `WrongAnswers`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partial: Option<Partial>,
     pub requests: BTreeMap<Op, Requests>,
     pub answers: Answers,
     pub faults: BTreeMap<Fault, u64>,
@@ -269,11 +272,21 @@ impl RunResult {
 
     /// Adds the pass/fail results in `rows`, and updates the verdict. New failures are listed first among the
     /// verdict's reasons.
-    pub(crate) fn add_thresholds(&mut self, rows: Vec<Threshold>) {
+    pub(crate) fn add_thresholds(&mut self, mut rows: Vec<Threshold>) {
+        rows.retain(|row| self.partial.is_none() || row.applies_to_partial_run());
         self.reasons.splice(..0, conclude(&rows).1);
         self.thresholds.extend(rows);
         self.verdict = conclude(&self.thresholds).0;
+        if self.partial.is_some() && self.verdict != Verdict::WrongAnswers {
+            self.verdict = Verdict::Unclear;
+        }
         self.exit_code = self.verdict.exit_code();
+    }
+
+    /// The time that the figures cover.
+    pub(super) fn measured_s(&self) -> f64 {
+        let planned_s = self.options.duration.0 as f64 / 1e9;
+        self.partial.map_or(planned_s, |partial| partial.measured_s)
     }
 
     /// The warning for a void run, which calls the run `name`.
@@ -302,8 +315,7 @@ impl RunResult {
 
     /// The server's CPU utilization, averaged over its CPUs.
     pub(super) fn server_busy_share(&self) -> Option<f64> {
-        let available_s =
-            self.options.duration.0 as f64 / 1e9 * self.machine.server_cpus.len() as f64;
+        let available_s = self.measured_s() * self.machine.server_cpus.len() as f64;
         Some(self.server.as_ref()?.cpu_s / available_s)
             .filter(|share| share.is_finite() && !self.is_paired())
     }

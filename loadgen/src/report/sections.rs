@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::judge::samples::{Phase, RECOVERY_TIME, Samples};
 use crate::judge::tally::{Counter, Tally};
 use crate::plan::request::Op;
-use crate::units::{Time, count_text, percent};
+use crate::units::{Time, count_text, percent, seconds_text};
 
 /// The outcome of a `--fail-if` condition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +22,23 @@ impl Display for Checked {
         let Self { fail_if, found, .. } = self;
         let word = if self.failed { "FAILED" } else { "passed" };
         write!(f, "fail if `{fail_if}`: {word}, found {found}")
+    }
+}
+
+/// Marks the result of a run that a signal has ended early.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Partial {
+    /// The part of `--duration` that the figures cover.
+    pub(crate) measured_s: f64,
+}
+
+impl Partial {
+    pub(crate) fn text(self, duration: Time) -> String {
+        let [measured, total] = [(self.measured_s * 1e9) as u64, duration.0].map(seconds_text);
+        match self.measured_s > 0.0 {
+            true => format!("partial result, interrupted after {measured} of {total} s"),
+            false => "partial result, interrupted before the measurement".to_owned(),
+        }
     }
 }
 

@@ -1,19 +1,24 @@
 //! The result of a run as text.
 
+use crate::advice::BEFORE_COMMAND;
 use crate::console::{self, wrap};
 use crate::judge::herd;
 use crate::judge::measure::Milestone;
 use crate::judge::verdict::Verdict;
+use crate::judge::verdict::threshold::TITLES;
 use crate::plan::request::Op;
 use crate::report::result::{Quantiles, RunResult, Second};
 use crate::report::sections::{Overload, Traffic};
-use crate::units::{count_text, latency_text, meaning, percent};
+use crate::units::{Time, count_text, latency_text, meaning, percent, seconds_text};
 
 /// Width of the summary's first column, which holds a label such as `Machine` padded with spaces.
 pub(crate) const LABEL_COLUMNS: usize = 13;
 
 /// Formats the report that loadgen prints at the end of a run.
 pub(crate) fn summary(result: &RunResult) -> String {
+    if result.partial.is_some() && result.requests.is_empty() {
+        return wrapped_verdict(result);
+    }
     let mut lines = vec![
         requests(result),
         format!("Machine      {}", machine(result)),
@@ -61,15 +66,23 @@ pub(crate) fn summary(result: &RunResult) -> String {
             .map(|lag| format!("Lag          {}", lag.text())),
     );
     lines.extend(result.overload.iter().flat_map(Overload::lines));
-    let titles = ["value", "limit", "excluded", "result"].map(str::to_owned);
+    let titles = TITLES.map(str::to_owned);
     lines.extend([String::new(), threshold_line("threshold", titles)]);
     let rows = result.thresholds.iter();
     lines.extend(rows.map(|row| threshold_line(&row.name, row.cells())));
-    wrap(&lines.join("\n"), LABEL_COLUMNS) + "\n" + &wrap(&verdict(result), 4)
+    wrap(&lines.join("\n"), LABEL_COLUMNS) + "\n" + &wrapped_verdict(result)
 }
 
-fn threshold_line(name: &str, [value, limit, excluded, result]: [String; 4]) -> String {
-    format!("{name:<60}{value:>20}{limit:>10}{excluded:>10}  {result}")
+fn wrapped_verdict(result: &RunResult) -> String {
+    let wrapped = |line: &str| match line.contains(BEFORE_COMMAND) {
+        true => format!("{line}\n"),
+        false => wrap(line, 4),
+    };
+    verdict(result).lines().map(wrapped).collect()
+}
+
+fn threshold_line(name: &str, [found, excluded, counted, limit, result]: [String; 5]) -> String {
+    format!("{name:<57} {found:>19} {excluded:>9} {counted:>8} {limit:>8}  {result}")
 }
 
 /// Formats the verdict of a run, followed by its reasons.
@@ -78,7 +91,13 @@ pub(crate) fn verdict(result: &RunResult) -> String {
 }
 
 pub(super) fn reasons(result: &RunResult) -> String {
-    let parts = [correctness(result), route_reads(result), exclusions(result)];
+    let partial = result.partial.map(|it| it.text(result.options.duration));
+    let parts = [
+        partial,
+        correctness(result),
+        route_reads(result),
+        exclusions(result),
+    ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     let mut out = if parts.is_empty() {
         String::new()
@@ -86,7 +105,10 @@ pub(super) fn reasons(result: &RunResult) -> String {
         format!(": {}", parts.join("; "))
     };
     let examples = result.examples.iter().take(10);
-    for line in result.reasons.iter().chain(examples) {
+    let mut lines = Vec::from_iter(result.reasons.iter().chain(examples));
+    // The cause and the remedy come last.
+    lines.sort_by_key(|line| line.contains(BEFORE_COMMAND));
+    for line in lines {
         out += &format!("\n  {}", console::without_controls(line));
     }
     out
@@ -175,7 +197,7 @@ fn requests(result: &RunResult) -> String {
     }
     out += "   p99 without stalls";
     for (op, requests) in &result.requests {
-        let per_s = requests.sent as f64 * 1e9 / result.options.duration.0 as f64;
+        let per_s = requests.sent as f64 / result.measured_s();
         out += &format!(
             "\n{:<30}{:>10}{:>12}",
             op.title(),
@@ -210,15 +232,7 @@ pub(super) fn machine(result: &RunResult) -> String {
         machine.stalls.longest_ms,
         percent(result.answers.set_aside_share),
     );
-    let others = machine.other_programs_share.unwrap_or(0.0);
-    for (share, taker) in [
-        (machine.stolen_share, "the host took"),
-        (others, "other programs used"),
-    ] {
-        if share >= 0.001 {
-            text += &format!("; {taker} {} of the CPU time", percent(share));
-        }
-    }
+    text.extend(machine.takers().map(|taker| format!("; {taker}")));
     text
 }
 
@@ -269,14 +283,16 @@ fn server(result: &RunResult) -> String {
     )
 }
 
-/// The progress line for one second of a run.
-pub(crate) fn line(second: &Second) -> String {
+/// The progress line for one second of a run of this `duration`.
+pub(crate) fn line(second: &Second, duration: Time) -> String {
     let Second { at_s, answered, .. } = second;
     let latency = match second.p50_us {
         0 => "no latency".to_owned(),
         p50 => format!("p50 {}, p99 {}", us(p50), us(second.p99_us)),
     };
-    format!("{:>4} s: {answered} responses, {latency}", at_s + 1.0)
+    let done = seconds_text(duration.0.min(((at_s + 1.0) * 1e9) as u64));
+    let total = seconds_text(duration.0);
+    format!("{done:>4} of {total} s: {answered} responses, {latency}")
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
-use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
@@ -11,11 +10,13 @@ use std::time::Duration;
 use namesrv::rt::usable_memory_bytes;
 
 use super::memory;
+use super::progress::{self, Progress};
 use crate::console;
 use crate::drive::capacity::drivable_brokers;
 use crate::drive::server::Server;
 use crate::drive::{self, Message, gap, probe};
 use crate::host::{self, CpuTimes, ProcessSample};
+use crate::interrupt;
 use crate::judge::lag::LagReport;
 use crate::judge::measure::{Findings, Interval, Milestone};
 use crate::judge::run::Run;
@@ -23,15 +24,15 @@ use crate::judge::samples::Phase;
 use crate::judge::verdict::Machine;
 use crate::judge::verdict::table::Measurements;
 use crate::judge::{Fault, Finding, herd};
-use crate::options::Restart;
+use crate::options::{Options, Restart};
 use crate::overload::thresholds::{figures, thresholds};
 use crate::overload::{Started, throttle_server};
 use crate::plan::schedule::peers;
 use crate::report::hlog::HistogramLog;
 use crate::report::result::{Disturbance, Quantiles, RunResult, Second, ServerUse};
-use crate::report::sections::{ThrottledCpu, Traffic};
+use crate::report::sections::{Partial, ThrottledCpu, Traffic};
 use crate::report::text;
-use crate::units::{MILLISECOND, Nanos, SECOND, round};
+use crate::units::{MILLISECOND, Nanos, SECOND, Time, round};
 
 /// How often the main thread checks for a wrong response or an abort.
 const POLL: Nanos = 200 * MILLISECOND;
@@ -84,7 +85,9 @@ pub(super) struct Collector<'a> {
     hlog: Option<HistogramLog>,
     /// The thread that measures route availability during a server restart.
     gap: Option<JoinHandle<Findings>>,
-    is_quiet: bool,
+    progress: &'a Progress,
+    /// Set if a signal has ended the run early.
+    partial: Option<Partial>,
     machine: Machine,
     /// CPUs of loadgen and of the server.
     cpus: Vec<usize>,
@@ -107,7 +110,7 @@ impl<'a> Collector<'a> {
         server: &'a mut Server,
         machine: Machine,
         hlog: Option<HistogramLog>,
-        is_quiet: bool,
+        progress: &'a Progress,
     ) -> Self {
         let mut cpus = [&machine.tool_cpus[..], &machine.server_cpus].concat();
         cpus.sort_unstable();
@@ -118,7 +121,8 @@ impl<'a> Collector<'a> {
             server_name: machine.server_pid.and_then(host::name_of),
             hlog,
             gap: None,
-            is_quiet,
+            progress,
+            partial: None,
             machine,
             cpus,
             total: Interval::default(),
@@ -144,8 +148,12 @@ impl<'a> Collector<'a> {
         // after the server has exited.
         let cpu = throttle.and_then(|thread| thread.join().ok()?);
         collected?;
+        self.progress.step("checking the last responses");
         for verifier in verifiers.into_iter().chain(self.gap.take()) {
             self.add_findings(verifier)?;
+        }
+        if let Some((log, partial)) = self.hlog.as_mut().zip(self.partial) {
+            log.comment(&partial.text(self.run.plan.options.duration))?;
         }
         Ok(self.result(cpu))
     }
@@ -181,9 +189,11 @@ impl<'a> Collector<'a> {
                 has_shown_wrong = true;
                 self.show_wrong(wrong);
             }
-            if ready < cores && host::now() >= progress_at {
+            if self.notice_interruption() {
+                due.clear();
+            } else if ready < cores && host::now() >= progress_at {
                 progress_at = host::now() + SECOND;
-                self.show(&format!(
+                self.progress.show(format!(
                     "setup: {connected} of {peers} connections are ready"
                 ));
             }
@@ -194,8 +204,9 @@ impl<'a> Collector<'a> {
                 Ok(Message::Connected) => connected += 1,
                 Ok(Message::Ready) => {
                     ready += 1;
-                    if ready == cores {
-                        self.show("all brokers and clients are connected, warming up");
+                    if ready == cores && self.partial.is_none() {
+                        let line = "all brokers and clients are connected, warming up";
+                        self.progress.show(line.to_owned());
                         due = self.begin();
                     }
                 }
@@ -227,16 +238,41 @@ impl<'a> Collector<'a> {
                 None => {}
             }
         }
-        if io::stderr().is_terminal() && !self.is_quiet {
-            console::log("");
+        self.notice_interruption();
+        // An interruption can find the load threads in different seconds.
+        while let Some(number) = self.incomplete.keys().next().copied() {
+            self.end_second(number)?;
         }
         Ok(())
+    }
+
+    /// Returns whether the run is interrupted. The first such call ends the measurement.
+    fn notice_interruption(&mut self) -> bool {
+        if let Some(at) = interrupt::at().filter(|_| self.partial.is_none()) {
+            let measured = self
+                .run
+                .started_at()
+                .map_or(0, |_| at.saturating_sub(self.run.measured_from()));
+            let measured_s = measured.min(self.run.plan.options.duration.0) as f64 / 1e9;
+            self.partial = Some(Partial { measured_s });
+            if self.samples.len() == 1 {
+                self.samples.push(self.sample(host::now()));
+            }
+            let line =
+                "interrupted: writing a partial result. A second signal ends loadgen at once\n";
+            self.progress.show(line.to_owned());
+            self.progress.step("waiting for the last responses");
+        }
+        self.partial.is_some()
     }
 
     /// Starts the run's clock, and returns the times at which to restart the server or to sample its CPU and
     /// memory usage. An entry without a `Restart` is a sample.
     fn begin(&self) -> VecDeque<(Nanos, Option<Restart>)> {
         let (start, phases) = (self.run.begin(), self.run.phases);
+        let run = Arc::clone(&self.run);
+        self.progress
+            .follow(Box::new(move || progress::by_clock(&run)));
         let options = &self.run.plan.options;
         let mut due = VecDeque::from([(start + phases.measure_from, None)]);
         let mut at = phases.disturbed_from;
@@ -300,6 +336,13 @@ impl<'a> Collector<'a> {
         let Some((_, interval)) = self.incomplete.remove(&number) else {
             return Ok(());
         };
+        self.notice_interruption();
+        if self
+            .partial
+            .is_some_and(|partial| partial.measured_s == 0.0)
+        {
+            return Ok(());
+        }
         self.total.add(&interval);
         if interval.busy as f64 > SATURATED_SHARE * interval.wall as f64 {
             self.saturated += SECOND;
@@ -321,7 +364,10 @@ impl<'a> Collector<'a> {
             without_stalls_p99_us: Quantiles::of(&all.latency).p99_us,
             stalled_ms: self.run.stalls.between(began, began + SECOND).total_ms,
         };
-        self.show(&text::line(&second));
+        if self.partial.is_none() {
+            self.progress
+                .show(text::line(&second, self.run.plan.options.duration));
+        }
         self.seconds.push(second);
         self.hlog
             .as_mut()
@@ -331,23 +377,9 @@ impl<'a> Collector<'a> {
     /// Prints the first wrong response, on a line that progress output does not overwrite.
     fn show_wrong(&self, wrong: &Finding) {
         let wrong = console::without_controls(&wrong.to_string());
-        let end = if io::stderr().is_terminal() { "\n" } else { "" };
-        self.show(&format!(
-            "the server gives wrong responses, and the run goes on. The first one: {wrong}{end}"
+        self.progress.show(format!(
+            "the server gives wrong responses, and the run goes on. The first one: {wrong}\n"
         ));
-    }
-
-    /// Prints a progress line to stderr, unless `--quiet` is given. On a terminal, the next line replaces it.
-    fn show(&self, text: &str) {
-        let mut out = io::stderr();
-        let is_terminal = out.is_terminal();
-        if !self.is_quiet {
-            // Ignore write errors: a closed terminal must not end the run.
-            let _ = match is_terminal {
-                true => write!(out, "\r\x1b[K{text}").and_then(|()| out.flush()),
-                false => writeln!(out, "{text}"),
-            };
-        }
     }
 
     /// Reports how far loadgen fell behind schedule. That lag and stalls can cause faults. They are moved
@@ -363,6 +395,7 @@ impl<'a> Collector<'a> {
         // Before blaming loadgen for these faults, check that the server is still alive. A crash would also
         // have closed connections.
         if !dismissed.is_empty()
+            && self.partial.is_none()
             && let Err(error) = probe::connect(*addr)
         {
             self.findings.fault(Finding::new(
@@ -380,13 +413,18 @@ impl<'a> Collector<'a> {
             excused_failures: all.errors.lag,
             dismissed,
             saturated: self.saturated,
-            drivable_brokers: lag.has_been_behind().then(measure).flatten(),
+            drivable_brokers: (lag.has_been_behind() && self.partial.is_none())
+                .then(measure)
+                .flatten(),
         }
     }
 
     fn result(mut self, cpu: Option<ThrottledCpu>) -> RunResult {
         let lag = self.review_lag();
         let Run { plan, phases, .. } = &*self.run;
+        let measured_time = |partial: Partial| Time(((partial.measured_s * 1e9) as Nanos).max(1));
+        let duration = self.partial.map_or(plan.options.duration, measured_time);
+        let is_whole = self.partial.is_none();
         let mut server = None;
         if let [began, ended] = self.samples[..] {
             let wall = ended.at - began.at;
@@ -410,9 +448,9 @@ impl<'a> Collector<'a> {
                 {
                     self.run.samples().charge_stalls_to_server();
                 }
-                // Requests were counted for exactly --duration, but the interval between the CPU samples can
+                // Requests were counted for exactly `duration`, but the interval between the CPU samples can
                 // differ slightly. Scale the server's CPU time to match.
-                let measured = cpu as f64 * plan.options.duration.0 as f64 / wall as f64;
+                let measured = cpu as f64 * duration.0 as f64 / wall as f64;
                 let requests = self.total.all_ops().sent;
                 server = Some(ServerUse {
                     cpu_s: round(cpu as f64 / 1e9),
@@ -445,7 +483,8 @@ impl<'a> Collector<'a> {
         let listed = listed.map(|(at, brokers)| (within_s(*at), *brokers));
         let mut listed_brokers = Vec::from_iter(listed);
         listed_brokers.dedup_by_key(|(_, brokers)| *brokers);
-        let disturbance = (phases.disturbed_from < phases.end).then(|| {
+        let end = phases.measure_from + duration.0;
+        let disturbance = (phases.disturbed_from < end).then(|| {
             let second = |at: Nanos| round((at - phases.measure_from) as f64 / 1e9);
             let [before, during, after] = self.total.periods.each_ref().map(Quantiles::of);
             let recovery = self
@@ -457,18 +496,16 @@ impl<'a> Collector<'a> {
                 recovery_us: recovery.map(|time| (time / 1000) as f64),
                 p99_ratio: has_both.then(|| round(during.p99_us as f64 / before.p99_us as f64)),
                 from_s: second(phases.disturbed_from),
-                until_s: second(phases.disturbed_until),
+                until_s: second(phases.disturbed_until.min(end)),
                 before,
                 during,
                 after,
             }
         });
         let samples = &self.run.samples().clone();
-        let overload = plan
-            .options
-            .has_overload()
-            .then(|| figures(&self.run, samples, cpu));
-        if overload.is_some() {
+        let overload =
+            (plan.options.has_overload() && is_whole).then(|| figures(&self.run, samples, cpu));
+        if plan.options.has_overload() {
             // Keep only the examples of wrong responses. Refusals and timeouts are expected under overload,
             // so the report just counts them for each phase of the run.
             self.findings
@@ -490,8 +527,11 @@ impl<'a> Collector<'a> {
                 .iter()
                 .flat_map(|overload| thresholds(&measured, overload)),
         );
-        let mut reasons = Vec::from_iter(measured.advice(&rows));
-        if plan.options.lose > 0.0 && self.findings.last_us(Milestone::BrokerGone).is_none() {
+        let mut reasons = Vec::from_iter(measured.advice(&rows).filter(|_| is_whole));
+        if is_whole
+            && plan.options.lose > 0.0
+            && self.findings.last_us(Milestone::BrokerGone).is_none()
+        {
             reasons.push(
                 "no lost broker was seen to disappear, so this run does not measure removals"
                     .to_owned(),
@@ -499,16 +539,21 @@ impl<'a> Collector<'a> {
         }
         let mut result = RunResult {
             reasons,
+            partial: self.partial,
+            options: plan.options.clone(),
             server,
             seconds: self.seconds,
             listed_brokers,
             disturbance,
             limits: Some(self.run.limits()),
             lag: Some(lag),
-            traffic: Some(Traffic::of(&self.run.tally, samples, plan.options.duration)),
+            traffic: Some(Traffic::of(&self.run.tally, samples, duration)),
             overload,
             ..RunResult::new(
-                plan.options.clone(),
+                Options {
+                    duration,
+                    ..plan.options.clone()
+                },
                 &self.total,
                 &self.findings,
                 self.machine,

@@ -49,6 +49,6 @@ mod tests {
         run.lag.note(start, start + SECOND);
         assert_eq!(check(&run, 1 << 40), Ok(()));
         let error = check(&run, 1 << 20).unwrap_err();
-        assert!(error.ends_with("loadgen --brokers 20"), "{error}");
+        assert!(error.ends_with(" --brokers 20"), "{error}");
     }
 }

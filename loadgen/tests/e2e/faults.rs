@@ -291,7 +291,7 @@ fn a_server_that_is_killed_after_a_lag_is_called_closed() {
     let mut running = start(server.address, &["--warmup=3s", "--duration=5s"]);
     running.wait_for("warming up");
     running.pause(Duration::from_millis(1400), || ());
-    running.wait_for("1 s: ");
+    running.wait_for("   1 of ");
     drop(server);
     let (code, text, _) = running.finish();
     assert!(code == 4 && text.contains("closed: "), "{text}");
@@ -303,7 +303,7 @@ fn a_server_that_is_killed_after_a_lag_is_called_closed() {
 fn a_server_that_is_killed_during_a_lag_is_called_closed() {
     let server = Server::start();
     let mut running = start(server.address, &["--duration=5s"]);
-    running.wait_for("1 s: ");
+    running.wait_for("   1 of ");
     running.pause(Duration::from_millis(3500), || drop(server));
     let (code, text, _) = running.finish();
     assert!(code == 4 && text.contains("closed: "), "{text}");

@@ -47,13 +47,31 @@ fn responses_that_loadgen_reads_late_are_not_late() {
 }
 
 #[test]
+fn the_last_line_names_the_cause_and_a_command_with_the_users_options() {
+    let server = Server::start();
+    let (_, text, _) = run_line(
+        server.address,
+        "--read-delay=50ms --slow=100ms --duration=1s",
+    );
+    let last = text.lines().last().unwrap();
+    for part in [
+        "the cause: ",
+        &format!("--server={}", server.address),
+        "--json",
+        " --brokers 20",
+    ] {
+        assert!(last.contains(part), "{part} is missing in\n{text}");
+    }
+}
+
+#[test]
 #[ignore = "manual: needs a quiet machine"]
 fn a_backlog_of_lists_is_no_part_of_the_clients_latency() {
     let server = Server::start();
     let (code, text, result) = run_line(server.address, SLOW_READER);
     let p99_us = |op: &str| value(&result, &format!("requests.{op}.p99_us")).unwrap();
     assert!(p99_us("broker_list") > 10.0 * p99_us("route"), "{text}");
-    assert!(code == 3 && text.contains("loadgen --brokers 20"), "{text}");
+    assert!(code == 3 && text.contains(" --brokers 20"), "{text}");
 }
 
 #[test]

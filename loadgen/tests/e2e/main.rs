@@ -12,6 +12,7 @@ mod faulty;
 mod first_run;
 mod frames;
 mod gate;
+mod interrupts;
 mod jvm;
 mod lag;
 mod like;

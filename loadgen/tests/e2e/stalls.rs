@@ -61,7 +61,7 @@ fn waiting_for_another_program_is_a_stall() {
 fn a_pause_of_loadgen_is_a_stall() {
     let server = Server::start();
     let mut running = start(server.address, &["--slow=300ms", "--duration=4s"]);
-    running.wait_for("1 s: ");
+    running.wait_for("   1 of ");
     running.pause(Duration::from_millis(700), || ());
     let (code, text, result) = running.finish();
     assert!(

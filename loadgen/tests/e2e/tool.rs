@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
+use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Condvar, Mutex};
 use std::thread::{available_parallelism, sleep};
@@ -137,11 +138,19 @@ pub(crate) fn run(addr: SocketAddr, words: &[&str]) -> Finished {
 impl Running {
     /// Stops loadgen for this time, as a host does that takes its CPUs away. `meanwhile` runs first.
     pub(crate) fn pause(&self, time: Duration, meanwhile: impl FnOnce()) {
-        let pid = Pid::from_raw(self.child.id() as i32);
-        kill(pid, Signal::SIGSTOP).unwrap();
+        self.signal(Signal::SIGSTOP);
         meanwhile();
         sleep(time);
-        kill(pid, Signal::SIGCONT).unwrap();
+        self.signal(Signal::SIGCONT);
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill(Pid::from_raw(self.child.id() as i32), signal).unwrap();
+    }
+
+    pub(crate) fn has_died_by(&mut self, signal: Signal) -> bool {
+        let status = self.child.try_wait().unwrap();
+        status.is_some_and(|status| status.signal() == Some(signal as i32))
     }
 
     /// Waits for a line of progress.

@@ -14,7 +14,7 @@ use crate::judge::samples::{Misses, Phase, Samples};
 use crate::judge::{Fault, herd};
 use crate::options::Options;
 use crate::plan::request::Op;
-use crate::units::{Nanos, Time, meaning};
+use crate::units::{Nanos, Time, latency_text, meaning};
 
 /// Maximum share of slow requests, per request kind.
 const SLOW_SHARE: f64 = 0.005;
@@ -170,12 +170,24 @@ impl Measurements<'_> {
         self.machine.server_cpus.iter().any(is_of_tool)
     }
 
-    /// Returns advice on avoiding an inconclusive result. Returns `None` unless the cause was a stalled
+    /// Returns the cause of an inconclusive result, and its remedy. Returns `None` unless the cause was a stalled
     /// machine or a lagging loadgen.
     pub(crate) fn advice(&self, rows: &[Threshold]) -> Option<String> {
         let is_disturbed =
             |row: &Threshold| row.verdict == Verdict::Unclear && row.has_exclusions();
-        rows.iter().any(is_disturbed).then(|| self.remedy())
+        let advice = || format!("{}. For a verdict, {}", self.cause(), self.remedy());
+        rows.iter().any(is_disturbed).then(advice)
+    }
+
+    fn cause(&self) -> String {
+        let mut causes = Vec::from_iter(self.machine.takers());
+        if self.machine.stalls.count > 0 {
+            let stalled = latency_text(self.machine.stalls.total_ms * 1e3);
+            causes.push(format!("the machine stalled for {stalled}"));
+        }
+        let lag = latency_text(self.lag.longest_us as f64);
+        causes.push(format!("loadgen was up to {lag} late"));
+        format!("the cause: {}", causes.join(", "))
     }
 
     fn remedy(&self) -> String {

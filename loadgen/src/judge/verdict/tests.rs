@@ -214,11 +214,34 @@ fn without_a_verdict_there_is_a_command_that_helps() {
     for (text, command) in [
         (remedy(Some(7), &[1], &[0, 1], 0.5), "taskset -a -c -p 0 7"),
         (remedy(Some(7), &[3], &[0, 1, 2], 0.99), "--cores 2"),
-        (remedy(None, &[1], &[], 0.5), "loadgen --brokers 500"),
-        (remedy(Some(7), &[1], &[0], 0.99), "loadgen --brokers 500"),
+        (remedy(None, &[1], &[], 0.5), " --brokers 500"),
+        (remedy(Some(7), &[1], &[0], 0.99), " --brokers 500"),
     ] {
         assert!(text.contains(command), "{text}");
     }
+}
+
+#[test]
+fn the_advice_names_the_cause() {
+    let mut run = reads(900, 0, 900);
+    run.machine.other_programs_share = Some(0.8);
+    let advice = run.judge("").1.unwrap();
+    assert!(
+        advice.contains("other programs used 80.0 % of the CPU time"),
+        "{advice}"
+    );
+}
+
+#[test]
+fn excluded_requests_are_shown_among_the_slow_ones() {
+    let misses = Misses {
+        server: 0,
+        stall: 9000,
+        lag: 700,
+    };
+    let row = Threshold::share("slow", misses, 9794, 0.005, Verdict::Slow);
+    assert_eq!(row.cells()[..3], ["9700 of 9794", "9700", "0"]);
+    assert!(row.reason().starts_with("slow: 9700 of 9794, but stalls"));
 }
 
 #[test]

@@ -14,6 +14,8 @@ const OUTLIERS_ONE_IN: u64 = 10;
 /// The verdict is inconclusive if more than one request in ten had to be ignored. A request is ignored if it
 /// was delayed by a machine stall or by loadgen itself.
 const EXCLUDED_ONE_IN: u64 = 10;
+/// The columns of the report's table. The limit applies to what is found and not excluded.
+pub(crate) const TITLES: [&str; 5] = ["found", "excluded", "counted", "limit", "result"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -132,16 +134,27 @@ impl Threshold {
         self.excluded > 0.0
     }
 
-    /// Formats this threshold as the cells of a table row: value, limit, excluded amount and result.
-    pub(crate) fn cells(&self) -> [String; 4] {
-        let [mut value, limit, excluded] =
-            [self.value, self.limit, self.excluded].map(|number| match self.unit {
-                _ if number == 0.0 => "0".to_owned(),
-                Unit::Count => number.to_string(),
-                Unit::Us => latency_text(number),
-                Unit::Factor => format!("{number:.2}"),
-            });
-        value.extend(self.samples.map(|samples| format!(" of {samples}")));
+    /// Whether the threshold says something about an interrupted run. A deadline does not, because the event
+    /// that it waits for may still have been to come.
+    pub(crate) fn applies_to_partial_run(&self) -> bool {
+        self.unit == Unit::Count && self.samples != Some(0)
+    }
+
+    /// Formats this threshold as a table row with the columns [`TITLES`].
+    pub(crate) fn cells(&self) -> [String; 5] {
+        let numbers = [
+            self.value + self.excluded,
+            self.excluded,
+            self.value,
+            self.limit,
+        ];
+        let [mut found, excluded, counted, limit] = numbers.map(|number| match self.unit {
+            _ if number == 0.0 => "0".to_owned(),
+            Unit::Count => number.to_string(),
+            Unit::Us => latency_text(number),
+            Unit::Factor => format!("{number:.2}"),
+        });
+        found.extend(self.samples.map(|samples| format!(" of {samples}")));
         let bound = if self.is_minimum { ">= " } else { "" };
         let result = match self.verdict {
             Verdict::Ok => "passed",
@@ -149,19 +162,27 @@ impl Threshold {
             _ => "FAILED",
         };
         [
-            value,
-            format!("{bound}{limit}"),
+            found,
             excluded,
+            counted,
+            format!("{bound}{limit}"),
             result.to_owned(),
         ]
     }
 
     pub(super) fn reason(&self) -> String {
-        let [value, limit, excluded, _] = self.cells();
-        let mut text = format!("{}: {value} (limit {limit})", self.name);
-        if self.has_exclusions() {
-            text += &format!(", and {excluded} more that stalls or loadgen's lag may explain");
-        }
+        let [found, excluded, counted, limit, _] = self.cells();
+        let mut text = format!("{}: {found}", self.name);
+        let is_within_limit = self.value <= self.limit;
+        text += &match (self.has_exclusions(), is_within_limit) {
+            (false, _) => format!(" (limit {limit})"),
+            (true, true) => format!(
+                ", but stalls or loadgen's lag may explain {excluded}, which is too much for a verdict"
+            ),
+            (true, false) => format!(
+                ", and {counted} (limit {limit}) without what stalls or loadgen's lag may explain"
+            ),
+        };
         text.extend(self.hint.iter().map(|hint| format!("; {hint}")));
         text
     }
