@@ -77,8 +77,8 @@ enum Command {
     },
     /// Compare two servers, or stored results, and say which one is faster
     ///
-    /// Two local servers are measured as a pair: both run at once on the same CPUs. loadgen alternates
-    /// between them, sending route reads, broker list reads and registrations.
+    /// Two local servers are measured as a pair: both share a CPU with loadgen, and get each route
+    /// read, broker list read and registration in turn. --fail-if slower exits with 3 if it has no verdict.
     ///
     /// With a remote server, --scenario or --rate, the servers are measured in separate runs.
     Compare(Box<CompareArgs>),
@@ -255,8 +255,8 @@ fn show_own_defaults(command: clap::Command) -> clap::Command {
             return arg;
         };
         let paired = match name {
-            "warmup" if is_compare => "200ms if paired, otherwise ",
-            "duration" if is_compare => "2.5s if paired, otherwise ",
+            "warmup" if is_compare => "100ms or 200ms if paired, otherwise ",
+            "duration" if is_compare => "800ms or 2.5s of CPU time if paired, otherwise ",
             _ => "",
         };
         let help = arg.get_help().cloned().unwrap_or_default();

@@ -11,7 +11,7 @@ use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::time::ClockId;
 use nix::unistd::Pid;
 use procfs::net::{TcpNetEntries, TcpNetEntry, TcpState};
-use procfs::process::{FDTarget, Process, all_processes};
+use procfs::process::{FDTarget, Process, Task, all_processes};
 use procfs::{CpuInfo, Current, CurrentSI, FromReadSI, KernelStats, current_system_info};
 
 use crate::units::Nanos;
@@ -112,6 +112,13 @@ impl ProcessSample {
             memory_bytes: stat.rss * procfs::page_size(),
         })
     }
+}
+
+/// Whether none of the threads of a process runs or waits for a CPU. False if they cannot be read.
+pub(crate) fn is_asleep(pid: i32) -> bool {
+    let wants_to_run = |task: Task| task.stat().is_ok_and(|stat| stat.state == 'R');
+    let tasks = Process::new(pid).and_then(|process| process.tasks());
+    tasks.is_ok_and(|tasks| !tasks.flatten().any(wants_to_run))
 }
 
 /// Resolves `HOST:PORT`, and prefers IPv4. Returns `None` if the host has no address.

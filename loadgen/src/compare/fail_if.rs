@@ -2,11 +2,14 @@
 
 use crate::compare::limit::Limit;
 use crate::compare::paired_metrics::Metric;
-use crate::compare::ratio::{ERROR, Round, Row, Word, inconclusive, median, ratio_text, word_for};
+use crate::compare::ratio::{
+    Round, Row, Word, inconclusive, median, overall, ratio_text, word_for,
+};
 use crate::report::metric::{text, value};
 use crate::report::result::RunResult;
 use crate::report::sections::Checked;
 
+pub(super) const SLOWER: &str = "slower";
 pub(super) const INCONCLUSIVE: &str = "inconclusive";
 
 /// A `--fail-if` condition: `slower`, `inconclusive`, or a limit on a metric, such as `METRIC > 1.1x`.
@@ -22,7 +25,7 @@ impl FailIf {
     /// # Errors
     /// The text is not a valid condition. The error shows the syntax.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let limit = (!["slower", INCONCLUSIVE].contains(&text.trim()))
+        let limit = (![SLOWER, INCONCLUSIVE].contains(&text.trim()))
             .then(|| Limit::parse(text, |name| Metric::find(name).is_some()))
             .transpose()?;
         let text = text.to_owned();
@@ -39,25 +42,20 @@ impl FailIf {
         self.limit.as_ref().is_none_or(|limit| limit.is_ratio)
     }
 
-    /// Evaluates this `--fail-if` condition, given the `verdict` and `rows` of a comparison. An absolute
+    /// Evaluates this `--fail-if` condition, given the `rows` of a comparison. An absolute
     /// limit applies to the median of server B's runs. A regression limit such as `METRIC > 1.1x` triggers only
     /// if the ratio's confidence interval also excludes 1, so that noise cannot fail a CI job.
     ///
     /// # Errors
     /// The runs lack the metric.
-    pub(crate) fn check(
-        &self,
-        rounds: &[Round],
-        verdict: Word,
-        rows: &[Row],
-    ) -> Result<Checked, String> {
-        self.evaluate(verdict, rows, |limit| limit.check(rounds))
+    pub(crate) fn check(&self, rounds: &[Round], rows: &[Row]) -> Result<Checked, String> {
+        self.evaluate(rows, |limit| limit.check(rounds))
     }
 
     /// Evaluates this condition like [`Self::check`], but takes the metric's value from `rows` instead of
     /// from the runs. `rows` must therefore cover every metric.
-    pub(super) fn check_rows(&self, verdict: Word, rows: &[Row]) -> Result<Checked, String> {
-        self.evaluate(verdict, rows, |limit| {
+    pub(super) fn check_rows(&self, rows: &[Row]) -> Result<Checked, String> {
+        self.evaluate(rows, |limit| {
             let row = rows.iter().find(|row| row.metric == limit.metric)?;
             Some(match limit.is_ratio {
                 true => limit.check_ratio(row),
@@ -68,24 +66,28 @@ impl FailIf {
 
     fn evaluate(
         &self,
-        verdict: Word,
         rows: &[Row],
         check_limit: impl Fn(&Limit) -> Option<(bool, String)>,
     ) -> Result<Checked, String> {
+        let (verdict, open) = (overall(rows), inconclusive(rows));
+        let is_undecided = self.text.trim() == SLOWER && open.is_some();
         let (failed, found) = match &self.limit {
-            None if self.text.trim() == INCONCLUSIVE => match inconclusive(rows) {
-                Some(bounds) => (true, format!("only that {bounds}")),
-                None => (false, format!("the verdict \"{}\"", verdict.text())),
-            },
+            None if let Some(bounds) = open => (!is_undecided, format!("only that {bounds}")),
+            None if self.text.trim() == INCONCLUSIVE => {
+                (false, format!("the verdict \"{}\"", verdict.text()))
+            }
             None => {
                 let primary = rows.iter().filter(|row| row.is_primary);
-                let word = word_for(verdict, primary.clone());
-                // List the ratios of the metrics that decide the verdict. If some regressed, list only those.
-                let is_slower = matches!(verdict, Word::Slower | Word::Mixed);
-                let shown = primary.filter(|row| !is_slower || row.verdict == Word::Slower);
-                let ratios = shown.map(|row| format!("{} {:.2}x", row.metric, row.ratio));
-                let found = format!("{} ({word})", ratios.collect::<Vec<_>>().join(", "));
-                (is_slower, found)
+                let slower = primary.clone().filter(|row| row.verdict == Word::Slower);
+                let ratios =
+                    Vec::from_iter(slower.map(|row| format!("{} {:.2}x", row.metric, row.ratio)));
+                match ratios.is_empty() {
+                    true => (false, "no regression".to_owned()),
+                    false => (
+                        true,
+                        format!("{} ({})", ratios.join(", "), word_for(verdict, primary)),
+                    ),
+                }
             }
             Some(limit) => {
                 check_limit(limit).ok_or_else(|| format!("a run has no `{}`", limit.metric))?
@@ -95,6 +97,7 @@ impl FailIf {
         Ok(Checked {
             fail_if,
             failed,
+            is_undecided,
             found,
         })
     }
@@ -108,6 +111,7 @@ impl FailIf {
         Some(Checked {
             fail_if: self.text.clone(),
             failed: limit.holds_for(value),
+            is_undecided: false,
             found: text(&limit.metric, value),
         })
     }
@@ -128,7 +132,7 @@ impl Limit {
     /// metric.
     fn check(&self, rounds: &[Round]) -> Option<(bool, String)> {
         if self.is_ratio {
-            return Some(self.check_ratio(&Row::new(&self.metric, rounds, ERROR, 0.0)?));
+            return Some(self.check_ratio(&Row::of_runs(&self.metric, rounds, 0.0)?));
         }
         let of_b = rounds.iter().flat_map(|[_, b]| b);
         let values: Option<Vec<f64>> = of_b.map(|run| value(run, &self.metric)).collect();
@@ -148,10 +152,9 @@ mod tests {
     #[test]
     fn a_gate_fails_on_what_was_shown() {
         let check = |text: &str, cpu_us: &[f64]| {
-            let checked = FailIf::parse(text)
-                .unwrap()
-                .check(&rounds(cpu_us), Word::Slower, &[])
-                .unwrap();
+            let rounds = rounds(cpu_us);
+            let rows = compare(&rounds, None, &[CPU.to_owned()], 0.05).unwrap();
+            let checked = FailIf::parse(text).unwrap().check(&rounds, &rows).unwrap();
             assert_eq!(checked.fail_if, text);
             checked.failed
         };
@@ -179,7 +182,7 @@ mod tests {
             check("server.cpu_per_request_us > 11", &[12.0])
                 && !check("server.cpu_per_request_us > 13", &[12.0])
         );
-        assert!(check("slower", &[12.0]));
+        assert!(check("slower", &[12.0, 12.01, 11.99]));
         let from_0 = check("answers.slow_share > 2x", &[10.0]);
         assert!(!from_0, "0 is not more than 0");
         assert!(FailIf::parse("slow").is_err());
@@ -187,14 +190,15 @@ mod tests {
 
     #[test]
     fn an_inconclusive_result_says_which_regression_it_excludes() {
-        let check = |cpu_us: &[f64]| {
+        let check_if = |text, cpu_us: &[f64]| {
             let rounds = rounds(cpu_us);
-            let (verdict, rows) = compare(&rounds, None, &[CPU.to_owned()], 0.05, ERROR).unwrap();
-            FailIf::parse("inconclusive")
-                .unwrap()
-                .check(&rounds, verdict, &rows)
-                .unwrap()
+            let rows = compare(&rounds, None, &[CPU.to_owned()], 0.05).unwrap();
+            FailIf::parse(text).unwrap().check(&rounds, &rows).unwrap()
         };
+        let gate = check_if(SLOWER, &[8.0, 10.0, 12.5]);
+        assert!(gate.is_undecided && !gate.failed, "{gate}");
+        assert!(!check_if(SLOWER, &[10.0, 10.01, 9.99]).is_undecided);
+        let check = |cpu_us| check_if(INCONCLUSIVE, cpu_us);
         // The ratios are 0.8, 1 and 1.25, so their logarithms have a standard deviation of 0.22314. With
         // Student's t of 4.3027, the interval ends at exp(4.3027 * 0.22314 / sqrt 3) = 1.7408.
         let noisy = check(&[8.0, 10.0, 12.5]);

@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 
 use crate::compare::CompareArgs;
 use crate::drive::jvm::{self, WARMUP};
+use crate::options::Options;
 use crate::report::comparison::code_span;
 use crate::run::Target;
 use crate::units::Nanos;
@@ -69,7 +70,14 @@ impl<'a> ColdJvms<'a> {
 
     /// A round loads each server twice.
     fn round_time(&self) -> Nanos {
-        2 * (self.args.options.warmup.0 + self.args.options.duration.0).max(1)
+        let Options {
+            warmup, duration, ..
+        } = self.args.options;
+        let time = self
+            .args
+            .kept_pair_time
+            .map_or(warmup.0 + duration.0, |it| it.0);
+        2 * time.max(1)
     }
 
     /// The number of warm-up rounds that fill [`WARMUP`].

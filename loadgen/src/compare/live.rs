@@ -8,10 +8,9 @@
 //! programs. Reusing a process would bias every run in the same way, whereas fresh processes average out. If
 //! a server needs minutes to warm up, as a JVM does, use `--keep-servers` and `--warm-rounds`.
 
-use crate::compare::percentiles::lacks_samples;
-use crate::compare::ratio::{ERROR, Round, Word, compare};
+use crate::compare::ratio::{Round, open_rows};
 use crate::compare::{
-    CompareArgs, Outcome, Runs, SIDE_OPTIONS, Setup, check_verdict, open_loop, primary, write_json,
+    Outcome, Runs, SIDE_OPTIONS, Setup, check_verdict, open_loop, primary, write_json,
 };
 use crate::console;
 use crate::host;
@@ -54,7 +53,7 @@ pub(super) fn runs(setup: &Setup<'_>, adds_open_loop: bool) -> Outcome<Runs> {
     }
     let deadline = host::now() + args.time_limit.unwrap_or_default().0;
     until_decided(
-        args,
+        setup,
         || host::now() < deadline,
         |number| {
             let given = round(&mut servers, number, Loop::Given)?;
@@ -65,36 +64,26 @@ pub(super) fn runs(setup: &Setup<'_>, adds_open_loop: bool) -> Outcome<Runs> {
 }
 
 /// Measures rounds until the comparison has a verdict or time runs out.
-///
-/// With `--rounds=4`, it tests for a verdict after 4, 8, 16, ... rounds. Repeated tests would
-/// inflate the false-positive rate, so the significance level is halved for each test.
 fn until_decided(
-    args: &CompareArgs,
+    setup: &Setup<'_>,
     has_time: impl Fn() -> bool,
     mut measure: impl FnMut(usize) -> Outcome<(Round, Option<Round>)>,
 ) -> Outcome<Runs> {
+    let (args, mut runs) = (setup.args, Runs::default());
     let primary = primary(&args.primary, &args.options);
-    let mut runs = Runs::new(Vec::new());
-    let mut next_analysis = args.rounds as usize;
-    while runs.rounds.len() < args.rounds as usize || has_time() {
-        if runs.rounds.len() == next_analysis {
-            (runs.error, next_analysis) = (runs.error / 2.0, next_analysis * 2);
-            let (verdict, rows) = runs.compare(&primary, args.min_effect)?;
-            let mut undecided = rows
-                .iter()
-                .filter(|row| row.is_primary && row.verdict == Word::CannotTell);
-            // More rounds do not help a percentile that lacks samples in each run.
-            if verdict != Word::CannotTell
-                || undecided.all(|row| lacks_samples(&row.metric, &runs.rounds))
-            {
-                break;
-            }
-        }
-        let (given, open) = measure(runs.rounds.len() + 1)?;
+    loop {
+        let number = runs.rounds.len() + 1;
+        let (given, open) = measure(number)?;
         runs.rounds.push(given);
         runs.open_rounds.extend(open);
+        // This also fails early if the runs lack the deciding metrics.
+        let rows = runs.compare(&primary, args.min_effect)?;
+        let has_minimum = number >= args.rounds as usize;
+        setup.show_progress(&format!("round {number}"), has_minimum.then_some(&rows));
+        if has_minimum && (open_rows(&rows).is_empty() || !has_time()) {
+            return Ok(runs);
+        }
     }
-    Ok(runs)
 }
 
 const fn order(number: usize) -> [usize; 4] {
@@ -108,16 +97,6 @@ fn round(servers: &mut Servers<'_>, number: usize, load: Loop) -> Outcome<Round>
         let name = format!("{prefix}round{number}-{}{}", index + 1, ["a", "b"][side]);
         let mut result = servers.measure(side, &name, load)?;
         result.void = servers.setup.jvms.void_of_runs(side);
-        // Fail early if the run lacks the metrics that decide the comparison (`--primary`).
-        // `compare` already checks for that, so call it with this run on both sides.
-        let alike = [[vec![result.clone()], vec![result.clone()]]];
-        compare(
-            &alike,
-            None,
-            &primary(&args.primary, &args.options),
-            0.0,
-            ERROR,
-        )?;
         if let Some(folder) = &args.out {
             write_json(&folder.join(name + ".json"), &result)?;
         }
@@ -179,6 +158,8 @@ mod tests {
     use clap::{Args, Command, FromArgMatches};
 
     use super::*;
+    use crate::compare::CompareArgs;
+    use crate::compare::ratio::{Word, overall};
     use crate::plan::request::Op;
     use crate::report::metric::example;
 
@@ -188,6 +169,7 @@ mod tests {
         let matches = CompareArgs::augment_args(Command::new("compare")).get_matches_from([
             "compare",
             "--rounds=4",
+            "--quiet",
             "--primary=server.cpu_per_request_us",
         ]);
         let args = CompareArgs::from_arg_matches(&matches).unwrap();
@@ -201,15 +183,16 @@ mod tests {
             });
             Ok((round, None))
         };
-        let runs = until_decided(&args, || done.get() < time_for_rounds, measure).unwrap();
+        let runs =
+            until_decided(&Setup::new(&args), || done.get() < time_for_rounds, measure).unwrap();
         (
             runs.rounds.len(),
-            runs.compare(&args.primary, 0.05).unwrap().0,
+            overall(&runs.compare(&args.primary, 0.05).unwrap()),
         )
     }
 
     #[test]
-    fn the_open_loop_decides_if_its_p99_differs_by_half() {
+    fn the_p99_of_the_open_loop_decides_with_a_margin_of_a_half() {
         let of = |p99_of_b: u64| {
             let open = [1000, p99_of_b].map(|p99_us| {
                 let mut run = example();
@@ -220,14 +203,15 @@ mod tests {
             let runs = Runs {
                 rounds: vec![[vec![example()], vec![example()]]; 3],
                 open_rounds: vec![open; 3],
-                error: ERROR,
             };
-            runs.compare(&["server.cpu_per_request_us".to_owned()], 0.05)
-                .unwrap()
-                .0
+            overall(
+                &runs
+                    .compare(&["server.cpu_per_request_us".to_owned()], 0.05)
+                    .unwrap(),
+            )
         };
         assert_eq!(
-            [600, 1400, 1600].map(of),
+            [600, 1200, 1300].map(of),
             [Word::Faster, Word::NoDifference, Word::Slower]
         );
     }
@@ -235,7 +219,7 @@ mod tests {
     #[test]
     fn rounds_are_added_until_they_tell_or_the_time_is_over() {
         assert_eq!(decide(1.001, 99), (4, Word::NoDifference));
-        assert_eq!(decide(1.03, 99), (8, Word::NoDifference));
+        assert_eq!(decide(1.03, 99), (5, Word::NoDifference));
         assert_eq!(decide(1.3, 6), (6, Word::CannotTell));
         assert_eq!(decide(1.3, 0), (4, Word::CannotTell));
     }

@@ -13,20 +13,25 @@ impl Comparison {
         self.notes.first()?.strip_prefix(VOID)
     }
 
-    fn lacks_samples(&self, row: &Row) -> bool {
-        self.undersampled.contains(&row.metric)
-    }
-
     pub(super) fn text(&self) -> ComparisonText {
-        let notes = self.notes.iter().filter(|note| !note.starts_with(VOID));
+        let notes = self
+            .notes
+            .iter()
+            .filter(|note| !note.starts_with(VOID) && Some(*note) != self.disturbance.as_ref());
         let row_text = |row: &Row| RowText {
-            cells: cells(row, self.lacks_samples(row)),
+            cells: cells(row),
             is_worse: row.verdict == Word::Slower,
+            is_finding: row.is_primary
+                && row.verdict != Word::NoDifference
+                && self.void_reason().is_none(),
         };
         ComparisonText {
             heading: self.heading(),
             is_worse: matches!(self.verdict, Word::Slower | Word::Mixed),
-            void_reason: self.void_reason().map(str::to_owned),
+            cause: self
+                .void_reason()
+                .or(self.disturbance.as_deref())
+                .map(str::to_owned),
             servers: [
                 format!("A: {}", code_span(&self.a)),
                 format!("B: {}", code_span(&self.b)),
@@ -50,10 +55,11 @@ impl Comparison {
     fn method(&self) -> String {
         match (self.has_intervals(), self.void_reason()) {
             (true, _) => format!(
-                "Ratios are means of {} rounds; an interval contains the true ratio with a probability of 95 % or \
-                 more. Faster and slower, or smaller and larger, mean that the interval excludes 1 and that the \
-                 difference matters (--min-effect); no difference means that no ratio in the interval matters.",
+                "A and B are geometric means of {} round{}, and an interval has a level of 95 %. No difference means \
+                 that the interval excludes a regression as large as the margin (--min-effect). Slower and faster, or \
+                 larger and smaller, mean a certain difference of at least half that margin.",
                 self.rounds,
+                if self.rounds == 1 { "" } else { "s" },
             ),
             (false, Some(_)) => "A void result has no intervals and no verdicts.".to_owned(),
             (false, None) => format!(
@@ -67,7 +73,7 @@ impl Comparison {
         if self.void_reason().is_some() {
             return "This result is **void**".to_owned();
         }
-        let mut primary = self.rows.iter().filter(|row| row.is_primary);
+        let primary = self.rows.iter().filter(|row| row.is_primary);
         match self.verdict {
             Word::Faster | Word::Slower => {
                 let is_open = |row: &&Row| row.verdict == Word::CannotTell;
@@ -82,28 +88,22 @@ impl Comparison {
                 };
                 format!("B is **{}** than A{scope}", word_for(self.verdict, primary))
             }
-            Word::NoDifference => "**No difference** between A and B".to_owned(),
+            Word::NoDifference => "B is **not slower** than A".to_owned(),
             Word::CannotTell => {
-                let reason = if self.is_mixed {
-                    "their latencies are not comparable"
-                } else if primary.any(|row| self.lacks_samples(row)) {
-                    "a longer --duration would help"
-                } else {
-                    "more rounds would help"
+                let reason = match self.is_mixed {
+                    true => "their latencies are not comparable",
+                    false => "more rounds would help",
                 };
-                format!("These runs **cannot tell** whether A and B differ: {reason}")
+                format!("These runs **cannot tell** whether B is slower: {reason}")
             }
             Word::Mixed => "B is **better and worse** than A, depending on the metric".to_owned(),
         }
     }
 }
 
-fn cells(row: &Row, lacks_samples: bool) -> [String; 6] {
+fn cells(row: &Row) -> [String; 6] {
     let mark = if row.is_primary { "**" } else { "" };
     let metric = format!("{mark}{}{mark}", row.metric);
-    if lacks_samples {
-        return [&metric, "", "", "", "too few samples", row.verdict.text()].map(str::to_owned);
-    }
     let interval = |(low, high)| format!("{low:.3} to {}", ratio_text(high));
     [
         metric,

@@ -9,7 +9,6 @@ mod mean;
 mod open_loop;
 mod paired;
 mod paired_metrics;
-mod percentiles;
 mod processes;
 pub mod ratio;
 pub(crate) mod single;
@@ -21,13 +20,14 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde::{Deserialize, Serialize};
+use statrs::statistics::Statistics;
 
-use crate::compare::fail_if::{FailIf, INCONCLUSIVE};
+use crate::compare::fail_if::{FailIf, INCONCLUSIVE, SLOWER};
 use crate::compare::jvm::ColdJvms;
 use crate::compare::markdown::VOID;
 use crate::compare::paired_metrics::Metric;
 use crate::compare::processes::Processes;
-use crate::compare::ratio::{ERROR, Round, Row, Word, compare, inconclusive, overall};
+use crate::compare::ratio::{Round, Row, Word, compare, inconclusive, open_rows, overall};
 use crate::console;
 use crate::host;
 use crate::judge::verdict::Verdict;
@@ -74,8 +74,8 @@ pub(crate) struct CompareArgs {
     /// Server B, which is compared to A
     #[arg(long, conflicts_with = "results", requires = "a")]
     pub(crate) b: Option<String>,
-    /// Minimum number of rounds. A round measures each server twice
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Minimum number of rounds. A round measures each server twice [default: 3; 5 in separate runs]
+    #[arg(long, default_value_t = 5, hide_default_value = true, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rounds: u32,
     /// Keep adding rounds to an inconclusive comparison until this time has passed [default: 3m; 5m if the
     /// servers are measured in separate runs; 0 if --rounds is given]
@@ -99,11 +99,11 @@ pub(crate) struct CompareArgs {
     pub(crate) b_pid: Option<i32>,
     /// Metrics that decide the verdict
     ///
-    /// The default is the CPU time and latency of each kind of request. If the servers are measured in
+    /// The default is the CPU time of each kind of request, the server's sleep, and the reads during large registrations. If the servers are measured in
     /// separate runs, the default is the CPU time per request, plus the latency or throughput of route reads
     #[arg(long, value_delimiter = ',')]
     pub(crate) primary: Vec<String>,
-    /// Smallest relative difference between A and B that counts as faster or slower, as 2% or 0.02
+    /// The margin, as 3% or 0.03. A pass excludes a regression of this size, and half of it can count as slower
     #[arg(long, default_value = "5%", value_parser = parse_share)]
     pub(crate) min_effect: f64,
     /// Write the results of all runs to this folder
@@ -113,10 +113,13 @@ pub(crate) struct CompareArgs {
     pub(crate) output: Output,
     #[command(flatten)]
     pub(crate) options: Options,
+    /// What `--warmup` and `--duration` would add up to with `--keep-servers`, if that changes their defaults.
+    #[arg(skip)]
+    kept_pair_time: Option<Time>,
 }
 
 impl CompareArgs {
-    /// Sets the defaults of `--time-limit`, `--warmup` and `--duration`. They depend on whether the servers
+    /// Sets the defaults of `--rounds`, `--time-limit`, `--warmup` and `--duration`. They depend on whether the servers
     /// are measured together (paired) or in separate runs. `is_given` says whether the user typed an option.
     pub(crate) fn set_defaults(&mut self, is_given: impl Fn(&str) -> bool) {
         let is_paired = paired::method::check(self, is_given("scenario")).is_ok();
@@ -127,12 +130,26 @@ impl CompareArgs {
                 SEPARATE_TIME_LIMIT
             });
         }
-        if is_paired && !is_given("warmup") {
-            self.options.warmup = paired::DEFAULT_WARMUP;
+        if !is_paired {
+            return;
         }
-        if is_paired && !is_given("duration") {
-            self.options.duration = paired::DEFAULT_DURATION;
+        if !is_given("rounds") {
+            self.rounds = paired::DEFAULT_ROUNDS;
         }
+        let times = |keeps_servers| {
+            let [warmup, duration] = paired::default_times(&self.options, keeps_servers);
+            let given = |name, time| is_given(name).then_some(time);
+            (
+                given("warmup", self.options.warmup).unwrap_or(warmup),
+                given("duration", self.options.duration).unwrap_or(duration),
+            )
+        };
+        let (kept, own) = (
+            times(true),
+            times(self.keep_servers || self.warm_rounds > 0),
+        );
+        self.kept_pair_time = Some(Time(kept.0.0 + kept.1.0));
+        (self.options.warmup, self.options.duration) = own;
     }
 
     /// The options for server A (`side` 0) or B.
@@ -225,9 +242,9 @@ pub struct Comparison {
     /// Whether only some of the runs had receive timestamps.
     #[serde(skip)]
     is_mixed: bool,
-    /// The percentiles that have too few samples.
+    /// What has kept the runs from a verdict, if they have none.
     #[serde(skip)]
-    undersampled: Vec<String>,
+    disturbance: Option<String>,
 }
 
 /// What all measurements of one comparison share.
@@ -239,7 +256,29 @@ struct Setup<'a> {
     repeats: Cell<usize>,
 }
 
-impl Setup<'_> {
+impl<'a> Setup<'a> {
+    fn new(args: &'a CompareArgs) -> Self {
+        Self {
+            args,
+            jvms: ColdJvms::new(args),
+            processes: Processes::default(),
+            repeats: Cell::new(0),
+        }
+    }
+
+    /// `rows` is `None` before the minimum number of rounds.
+    fn show_progress(&self, step: &str, rows: Option<&Vec<Row>>) {
+        let open = rows.map(|rows| Vec::from_iter(open_rows(rows).iter().map(|it| &*it.metric)));
+        let open = match open {
+            None => "all".to_owned(),
+            Some(names) if names.is_empty() => "none".to_owned(),
+            Some(names) => names.join(", "),
+        };
+        if !self.args.output.quiet {
+            console::log(format!("{step}; open: {open}"));
+        }
+    }
+
     /// Notes what kind of process is about to serve as A (`side` 0) or B.
     fn inspect(&self, side: usize, target: &Target) {
         self.jvms.inspect(side, target);
@@ -266,28 +305,17 @@ impl Setup<'_> {
     }
 }
 
+#[derive(Default)]
 struct Runs {
     rounds: Vec<Round>,
     /// Results of the open-loop runs that are added to reveal server pauses. Empty if none were added.
     open_rounds: Vec<Round>,
-    /// Significance level (alpha) for the verdict. It is halved each time we test whether to stop early,
-    /// because repeated tests raise the chance of a false positive.
-    error: f64,
 }
 
 impl Runs {
-    const fn new(rounds: Vec<Round>) -> Self {
-        Self {
-            rounds,
-            open_rounds: Vec::new(),
-            error: ERROR,
-        }
-    }
-
-    fn compare(&self, primary: &[String], min_effect: f64) -> Result<(Word, Vec<Row>), String> {
-        let row = |error| open_loop::row(&self.open_rounds, error, min_effect);
-        let added = (!self.open_rounds.is_empty()).then_some(&row as _);
-        compare(&self.rounds, added, primary, min_effect, self.error)
+    fn compare(&self, primary: &[String], margin: f64) -> Result<Vec<Row>, String> {
+        let added = open_loop::row(&self.open_rounds, margin);
+        compare(&self.rounds, added, primary, margin)
     }
 }
 
@@ -313,12 +341,7 @@ pub(crate) fn run_compare(args: &CompareArgs, has_scenario: bool) -> Result<i32,
         }
         _ => return Err("give two result files, or --a and --b".into()),
     };
-    let setup = &Setup {
-        args,
-        jvms: ColdJvms::new(args),
-        processes: Processes::default(),
-        repeats: Cell::new(0),
-    };
+    let setup = &Setup::new(args);
     let separately = |why: &str| compare_separate_runs(setup, has_scenario, why);
     let found = match paired::method::check(args, has_scenario) {
         Ok(()) => match paired::compare(setup) {
@@ -327,9 +350,9 @@ pub(crate) fn run_compare(args: &CompareArgs, has_scenario: bool) -> Result<i32,
         },
         Err(why) => separately(&why),
     }?;
-    let [first_a, first_b] = &found.rounds[0];
+    let [first_a, first_b] = &found.runs[0];
     let mut sides = found
-        .rounds
+        .runs
         .iter()
         .flat_map(|round| round.iter().zip(["A", "B"]));
     let void = (setup.jvms.note()).or_else(|| sides.find_map(|(run, name)| run.void_warning(name)));
@@ -341,9 +364,10 @@ pub(crate) fn run_compare(args: &CompareArgs, has_scenario: bool) -> Result<i32,
     notes.extend((repeats > 0).then(|| {
         format!("Measurements that were repeated because the machine paused: {repeats}.")
     }));
-    notes.extend(found.undersampled.iter().map(|it| percentiles::note(it)));
     let bounds = inconclusive(&found.rows).filter(|_| void.is_none());
+    let disturbance = bounds.as_ref().map(|_| disturbance(&found.runs));
     notes.extend(bounds.map(|bounds| format!("Inconclusive: {bounds}.")));
+    notes.extend(disturbance.clone());
     let mut comparison = Comparison {
         format: FORMAT.to_owned(),
         version: VERSION,
@@ -354,14 +378,14 @@ pub(crate) fn run_compare(args: &CompareArgs, has_scenario: bool) -> Result<i32,
         tool: first_a.tool.clone(),
         options: first_a.options.clone(),
         host: first_a.host.clone(),
-        rounds: found.rounds.len(),
+        rounds: found.rows[0].rounds.len(),
         verdict: overall(&found.rows),
         rows: found.rows,
         checked: found.checked,
         processes: setup.processes.clone(),
         repeats,
-        is_mixed: stored::is_mix(found.rounds.iter().flatten()),
-        undersampled: found.undersampled,
+        is_mixed: stored::is_mix(found.runs.iter().flatten()),
+        disturbance,
     };
     if let Some(why) = void {
         comparison.declare_void(&why);
@@ -370,18 +394,36 @@ pub(crate) fn run_compare(args: &CompareArgs, has_scenario: bool) -> Result<i32,
     console::print(text.markdown().trim_end());
     let runs = [("A, first run", first_a), ("B, first run", first_b)];
     (args.output).write(&comparison, || page::render(&page::lead(&text), &runs))?;
-    let has_failed = comparison.checked.iter().any(|checked| checked.failed);
-    Ok(if has_failed { FAILED } else { 0 })
+    let any = |test: fn(&Checked) -> bool| comparison.checked.iter().any(test);
+    Ok(match (any(|it| it.failed), any(|it| it.is_undecided)) {
+        (true, _) => FAILED,
+        (false, true) => Verdict::Unclear.exit_code(),
+        (false, false) => 0,
+    })
+}
+
+/// Says how much CPU time these runs have lost.
+fn disturbance(runs: &[[RunResult; 2]]) -> String {
+    let machines = runs.iter().flatten().map(|run| &run.machine);
+    let others: Option<Vec<_>> = machines.clone().map(|it| it.other_programs_share).collect();
+    let (host, others) = (
+        machines.map(|it| it.stolen_share).mean(),
+        others.map(Statistics::mean),
+    );
+    let others = others.map_or_default(|it| format!(", and other programs {:.0} %", it * 100.0));
+    format!(
+        "The host took {:.0} % of the CPU time{others}.",
+        host * 100.0
+    )
 }
 
 /// The result of a comparison, whether the two servers were measured together or in separate runs.
 struct Evaluation {
-    /// The first run of A and of B in each round.
-    rounds: Vec<[RunResult; 2]>,
+    /// One run of A and of B from each pair or round.
+    runs: Vec<[RunResult; 2]>,
     rows: Vec<Row>,
     checked: Vec<Checked>,
     notes: Vec<String>,
-    undersampled: Vec<String>,
 }
 
 fn compare_separate_runs(
@@ -405,7 +447,10 @@ fn compare_separate_runs(
                 .processes
                 .add(side, run.engine.as_ref(), run.server_version.as_ref());
         }
-        let runs = Runs::new(stored.iter().map(stored::round).collect());
+        let runs = Runs {
+            rounds: stored.iter().map(stored::round).collect(),
+            ..Runs::default()
+        };
         (stored, runs)
     } else {
         let runs = live::runs(setup, adds_open_loop)?;
@@ -417,18 +462,15 @@ fn compare_separate_runs(
         (runs.rounds.iter().map(first).collect(), runs)
     };
     let primary = primary_of(&args.primary, &runs.rounds[0][0][0]);
-    let (_, mut rows) = runs.compare(&primary, args.min_effect)?;
+    let mut rows = runs.compare(&primary, args.min_effect)?;
     let is_mixed = stored::is_mix(rounds.iter().flatten());
     let conditions = &args.output.fail_if;
     let checked = stored::check(conditions, &runs.rounds, &mut rows, is_mixed, None)?;
     notes.extend(is_mixed.then(|| stored::NOT_COMPARABLE.to_owned()));
-    let metrics = rows.iter().map(|row| row.metric.clone());
-    let undersampled = metrics.filter(|metric| percentiles::lacks_samples(metric, &runs.rounds));
     Ok(Evaluation {
         checked,
         notes,
-        undersampled: undersampled.collect(),
-        rounds,
+        runs: rounds,
         rows,
     })
 }
@@ -491,7 +533,10 @@ impl Comparison {
         self.notes.insert(0, format!("{VOID}{why}"));
         self.verdict = Word::CannotTell;
         self.rows.iter_mut().for_each(Row::withdraw_verdict);
-        self.checked.iter_mut().for_each(declare_void);
+        for checked in &mut self.checked {
+            checked.is_undecided = checked.fail_if.trim() == SLOWER && !checked.failed;
+            declare_void(checked);
+        }
     }
 }
 

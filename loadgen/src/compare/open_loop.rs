@@ -5,7 +5,6 @@
 //! only one read per client, and hardly moves the p99. An open loop keeps sending. If the server is paused
 //! for 2 % of the time, 2 % of the reads are delayed.
 
-use crate::compare::percentiles::lacks_samples;
 use crate::compare::ratio::{Round, Row};
 use crate::options::Options;
 use crate::report::metric::value;
@@ -15,8 +14,7 @@ const ROW_NAME: &str = "open_loop.route.p99_us";
 /// Route reads per second. This rate yields enough samples for a p99 in a short run, and is still a light
 /// load for any server.
 const RATE: f64 = 2000.0;
-/// The servers' open-loop p99 latencies count as different only if they differ by at least 50 %. The
-/// threshold is high because a p99 is much noisier than CPU time.
+/// The margin is high, because a p99 is much noisier than CPU time.
 const MIN_EFFECT: f64 = 0.5;
 const MAX_WARMUP: Nanos = 250 * MILLISECOND;
 
@@ -36,21 +34,20 @@ pub(super) fn options(closed: &Options) -> Options {
 
 /// Chooses the metric for the p99 latency of route reads. Prefers the one that excludes machine stalls,
 /// because a stalled CI machine can look like a paused server. Falls back to the plain p99 if stalls affected
-/// every read of some run, or left too few for a p99.
+/// every read of some run.
 fn metric(rounds: &[Round]) -> &'static str {
     let without_stalls = "requests.route.without_stalls.p99_us";
     let mut runs = rounds.iter().flatten().flatten();
-    match runs.all(|run| value(run, without_stalls).is_some())
-        && !lacks_samples(without_stalls, rounds)
-    {
+    match runs.all(|run| value(run, without_stalls).is_some()) {
         true => without_stalls,
         false => "requests.route.p99_us",
     }
 }
 
 /// Builds the report row for the open-loop runs. It compares the p99 latency of route reads.
-pub(super) fn row(rounds: &[Round], error: f64, min_effect: f64) -> Option<Row> {
-    let row = Row::new(metric(rounds), rounds, error, min_effect.max(MIN_EFFECT))?;
+pub(super) fn row(rounds: &[Round], min_effect: f64) -> Option<Row> {
+    rounds.first()?;
+    let row = Row::of_runs(metric(rounds), rounds, min_effect.max(MIN_EFFECT))?;
     Some(Row {
         metric: ROW_NAME.to_owned(),
         ..row
@@ -63,7 +60,7 @@ pub(super) fn note(rounds: &[Round], min_effect: f64) -> Option<String> {
     let metric = metric(rounds);
     let percent = min_effect.max(MIN_EFFECT) * 100.0;
     Some(format!(
-        "`{ROW_NAME}` is `{metric}` of `{command}`. Differences from {percent:.0} % matter there."
+        "`{ROW_NAME}` is `{metric}` of `{command}`. Its margin is {percent:.0} %."
     ))
 }
 
@@ -79,6 +76,6 @@ mod tests {
             requests.without_stalls = None;
         }
         let rounds = [[vec![example()], vec![disturbed]]];
-        assert_eq!(row(&rounds, 0.05, 0.05).map(|row| row.ratio), Some(1.0));
+        assert_eq!(row(&rounds, 0.05).map(|row| row.ratio), Some(1.0));
     }
 }

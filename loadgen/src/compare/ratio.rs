@@ -1,31 +1,30 @@
-//! Decides from repeated runs of two servers, A and B, whether B is faster or slower than A.
+//! Decides from repeated measurements of two servers, A and B, whether B is slower than A.
 //!
-//! A round runs both servers, and gives one ratio B/A for each metric. The estimate is the geometric mean of
-//! these ratios, with a Student's t confidence interval. B is faster or slower if the interval excludes 1,
-//! and both the mean and the median ratio differ from 1 by at least `--min-effect`. Checking the median keeps
-//! one outlier from deciding. There is no difference if the whole interval is within `--min-effect` of 1. Any
-//! other result is inconclusive.
+//! Each pair or round gives one ratio B/A for each metric. The estimate is their geometric mean. Each metric has a
+//! **margin**, and one rule serves pairs, separate runs and stored results:
+//! - B is slower if the lower bound is above 1, and the estimate exceeds half the margin. A gain is the mirror image.
+//! - Otherwise the metric passes if the upper bound is below the margin.
 //!
-//! One round gives no interval. It can only fail a gate: B is slower if it is [`ONE_ROUND_LIMIT`] times as slow,
-//! and otherwise the result is inconclusive.
-//!
-//! Only the primary metrics (`--primary`) decide the overall verdict. The significance level of 5 % is
-//! divided among them (Bonferroni correction).
+//! The two conditions overlap, so enough samples always give a verdict. One round gives no bounds, and can only fail
+//! ([`ONE_ROUND_LIMIT`]). Only the primary metrics (`--primary`) decide the overall verdict.
 
 use serde::{Deserialize, Serialize};
 use statrs::statistics::{Data, OrderStatistics, Statistics};
 
 use crate::compare::mean::Mean;
-use crate::compare::percentiles::lacks_samples;
 use crate::report::metric::{is_gain, metrics, value};
 use crate::report::result::RunResult;
+use crate::units::round;
 
-pub(super) const ERROR: f64 = 0.05;
+/// The probability that the truth lies beyond the bound that lets a metric pass.
+const PASS_LEVEL: f64 = 0.025;
+/// The same for the bound that shows a difference. It is far lower, because each metric can raise an alarm after each pair.
+const ALARM_LEVEL: f64 = 0.0005;
 /// Minimum ratio that counts as a regression in a single-round comparison, which has no confidence interval.
 pub(super) const ONE_ROUND_LIMIT: f64 = 1.5;
 /// Floor for metric values in a ratio, to avoid division by zero. Equals the resolution of result files
 /// (three decimals).
-pub(super) const SMALLEST: f64 = 0.001;
+const SMALLEST: f64 = 0.001;
 
 /// Few rounds can give an interval of astronomical width. Larger bounds than this are not spelled out.
 const MAX_SHOWN_RATIO: f64 = 1000.0;
@@ -39,6 +38,7 @@ pub(crate) type Round = [Vec<RunResult>; 2];
 pub enum Word {
     Faster,
     Slower,
+    /// B is not slower by the margin, and no gain was shown.
     NoDifference,
     /// B is faster by one of the deciding metrics (`--primary`), and slower by another.
     Mixed,
@@ -63,14 +63,12 @@ impl Word {
 pub struct Row {
     pub metric: String,
     pub is_primary: bool,
-    /// The metric's median over all runs of server A. `b` is the median for server B.
+    /// The geometric mean of server A's figures in the pairs or rounds that `ratio` rests on. `b` is that of server B.
     pub a: f64,
     pub b: f64,
-    /// The estimated ratio B/A: the geometric mean of `rounds`, or the trimmed one of the pairs for a latency of
-    /// a paired measurement.
+    /// B/A.
     pub ratio: f64,
-    /// The confidence interval of `ratio` on which `verdict` rests. Its level is 95 % or more. `None` for a
-    /// single pair of runs, and for a measurement that supports no verdict.
+    /// The 95 % confidence interval of `ratio`. `None` for a single round, and for a void result.
     pub interval: Option<(f64, f64)>,
     /// The ratio B/A in each round of runs.
     pub rounds: Vec<f64>,
@@ -78,51 +76,64 @@ pub struct Row {
 }
 
 impl Row {
-    /// Compares servers A and B in `metric`, at the significance level `error`. Returns `None` if a run lacks
-    /// the metric.
-    pub(crate) fn new(metric: &str, rounds: &[Round], error: f64, min_effect: f64) -> Option<Self> {
-        let (mut all, mut logs) = ([Vec::new(), Vec::new()], Vec::new());
-        for round in rounds {
-            let mut means = [0.0; 2];
-            for (side, runs) in round.iter().enumerate() {
-                for run in runs {
-                    let value = value(run, metric)?;
-                    means[side] += value.max(SMALLEST).ln() / runs.len() as f64;
-                    all[side].push(value);
-                }
-            }
-            logs.push(means[1] - means[0]);
-        }
-        let (mean, middle) = ((&logs).mean(), median(logs.clone()));
-        let interval = Mean::of_all(&logs).interval(error);
-        let (low, high) = interval.unwrap_or_else(|| (mean.exp(), mean.exp()));
-        let needed = interval.map_or(ONE_ROUND_LIMIT, |_| 1.0 + min_effect).ln();
-        let is_larger = low > 1.0 && mean.min(middle) >= needed;
-        let is_smaller = high < 1.0 && mean.max(middle) <= -needed;
-        let is_alike = interval.is_some() && -needed <= low.ln() && high.ln() <= needed;
-        let verdict = match is_larger || is_smaller {
-            false if is_alike => Word::NoDifference,
-            false => Word::CannotTell,
-            true if is_larger != is_gain(metric) => Word::Slower,
-            true if interval.is_some() => Word::Faster,
-            true => Word::CannotTell,
+    /// `values` has the figures of A and B in each pair or round. A trimmed mean leaves out the extreme ratios.
+    pub(super) fn new(metric: &str, values: &[[f64; 2]], margin: f64, is_trimmed: bool) -> Self {
+        let log_ratio = |[a, b]: &[f64; 2]| (b.max(SMALLEST) / a.max(SMALLEST)).ln();
+        let mut sorted = values.to_vec();
+        sorted.sort_by(|one, other| log_ratio(one).total_cmp(&log_ratio(other)));
+        let mean = Mean::of_sorted(&Vec::from_iter(sorted.iter().map(log_ratio)), is_trimmed);
+        let [a, b] = [0, 1]
+            .map(|side| typical(sorted[mean.kept.clone()].iter().map(|it| it[side])))
+            .map(round);
+        let (loss, margin) = (
+            if is_gain(metric) { -mean.log } else { mean.log },
+            margin.ln_1p(),
+        );
+        let verdict = match mean.reach(ALARM_LEVEL).zip(mean.reach(PASS_LEVEL)) {
+            None if loss >= ONE_ROUND_LIMIT.ln() => Word::Slower,
+            Some((reach, _)) if loss > reach && loss >= margin / 2.0 => Word::Slower,
+            Some((reach, _)) if -loss > reach && -loss >= margin / 2.0 => Word::Faster,
+            Some((_, reach)) if loss + reach <= margin => Word::NoDifference,
+            _ => Word::CannotTell,
         };
-        let [a, b] = all.map(median);
-        Some(Self {
+        // JSON has no infinity.
+        let bound = |distance: f64| (mean.log + distance).exp().min(f32::MAX.into());
+        Self {
             metric: metric.to_owned(),
             is_primary: false,
             a,
             b,
-            ratio: mean.exp(),
-            interval,
-            rounds: logs.iter().map(|log| log.exp()).collect(),
+            ratio: mean.log.exp(),
+            interval: mean.reach(PASS_LEVEL).map(|it| (bound(-it), bound(it))),
+            rounds: values.iter().map(|it| log_ratio(it).exp()).collect(),
             verdict,
-        })
+        }
+    }
+
+    /// Returns `None` if a run lacks the metric.
+    pub(crate) fn of_runs(metric: &str, rounds: &[Round], margin: f64) -> Option<Self> {
+        let figure = |runs: &[RunResult]| {
+            let values: Option<Vec<_>> = runs.iter().map(|run| value(run, metric)).collect();
+            Some(typical(values?.into_iter()))
+        };
+        let values = rounds.iter().map(|[a, b]| Some([figure(a)?, figure(b)?]));
+        Some(Self::new(
+            metric,
+            &values.collect::<Option<Vec<_>>>()?,
+            margin,
+            false,
+        ))
     }
 
     pub(super) const fn withdraw_verdict(&mut self) {
         (self.interval, self.verdict) = (None, Word::CannotTell);
     }
+}
+
+/// The geometric mean, which is 0 only if all values are.
+fn typical(values: impl Iterator<Item = f64> + Clone) -> f64 {
+    let floor = values.clone().fold(0.0, f64::max).min(SMALLEST);
+    values.map(|it| it.max(floor)).geometric_mean()
 }
 
 /// Returns the verdict as text. If all `rows` that show a difference are memory metrics, the text is
@@ -151,13 +162,18 @@ pub(super) fn overall(rows: &[Row]) -> Word {
     }
 }
 
-/// Describes the worst case for server B, such as "`METRIC` is at most 7.0 % worse". Covers the metrics that
-/// decide the verdict (`--primary`) but were inconclusive. Returns `None` if there are none, or if B is
-/// already known to be slower.
+/// The deciding rows that need more samples. A single slower row is a verdict, so then there are none.
+pub(super) fn open_rows(rows: &[Row]) -> Vec<&Row> {
+    let is_slower = matches!(overall(rows), Word::Slower | Word::Mixed);
+    let is_open = |row: &&Row| row.is_primary && row.verdict == Word::CannotTell;
+    rows.iter()
+        .filter(|row| !is_slower && is_open(row))
+        .collect()
+}
+
+/// Describes the worst case of each [open row](open_rows), such as "`METRIC` is at most 7.0 % worse". Returns `None`
+/// if there are none.
 pub(super) fn inconclusive(rows: &[Row]) -> Option<String> {
-    let undecided = rows
-        .iter()
-        .filter(|row| row.is_primary && row.verdict == Word::CannotTell);
     let bound = |row: &Row| {
         let metric = &row.metric;
         let worst = row.interval.map(|(low, high)| {
@@ -169,7 +185,6 @@ pub(super) fn inconclusive(rows: &[Row]) -> Option<String> {
         });
         match worst {
             None => format!("`{metric}` has no interval, so no regression is excluded"),
-            Some(..=0.0) => format!("`{metric}` is not worse"),
             Some(MAX_SHOWN_RATIO..) => {
                 format!("`{metric}` varies too much to exclude any regression")
             }
@@ -179,9 +194,8 @@ pub(super) fn inconclusive(rows: &[Row]) -> Option<String> {
             ),
         }
     };
-    let bounds: Vec<String> = undecided.map(bound).collect();
-    let is_slower = matches!(overall(rows), Word::Slower | Word::Mixed);
-    (!is_slower && !bounds.is_empty()).then(|| bounds.join("; "))
+    let bounds = Vec::from_iter(open_rows(rows).into_iter().map(bound));
+    (!bounds.is_empty()).then(|| bounds.join("; "))
 }
 
 pub(super) fn ratio_text(ratio: f64) -> String {
@@ -195,42 +209,28 @@ pub(super) fn median(values: Vec<f64>) -> f64 {
     Data::new(values).median()
 }
 
-/// Compares servers A and B, and returns the overall verdict and a row for each metric. `primary` names the
-/// metrics that decide the verdict. Their rows come first. Other metrics are left out if missing or 0.
-///
-/// The significance level `error` is divided among the metrics that decide the verdict (Bonferroni
-/// correction). `added` builds the row for one more such metric, from the corrected level.
+/// Compares servers A and B, and returns a row for each metric. The rows of `primary` come first, and decide the verdict
+/// together with the `added` row. Other metrics are left out if missing or 0.
 ///
 /// # Errors
 /// None of the metrics in `primary` is present in all runs.
 pub(super) fn compare(
     rounds: &[Round],
-    added: Option<&dyn Fn(f64) -> Option<Row>>,
+    added: Option<Row>,
     primary: &[String],
-    min_effect: f64,
-    error: f64,
-) -> Result<(Word, Vec<Row>), String> {
-    let deciding = primary.len() + usize::from(added.is_some());
-    let error = error / deciding.max(1) as f64;
-    let row_of = |metric: &str, error| {
-        let mut row = Row::new(metric, rounds, error, min_effect)?;
-        if lacks_samples(metric, rounds) {
-            row.withdraw_verdict();
-        }
-        Some(row)
-    };
-    let rows = primary.iter().filter_map(|metric| row_of(metric, error));
-    let rows = rows.chain(added.and_then(|row| row(error)));
+    margin: f64,
+) -> Result<Vec<Row>, String> {
+    let row_of = |metric: &str| Row::of_runs(metric, rounds, margin);
+    let rows = primary.iter().filter_map(|it| row_of(it)).chain(added);
     let is_primary = true;
     let mut rows: Vec<Row> = rows.map(|row| Row { is_primary, ..row }).collect();
     if rows.is_empty() {
         return Err(format!("not all runs have `{}`", primary.join("` or `")));
     }
-    let verdict = overall(&rows);
     let others = metrics().filter(|metric| primary.iter().all(|primary| primary != metric));
-    let others = others.filter_map(|metric| row_of(metric, ERROR));
+    let others = others.filter_map(row_of);
     rows.extend(others.filter(|row| row.a > 0.0 && row.b > 0.0));
-    Ok((verdict, rows))
+    Ok(rows)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use crate::compare::fail_if::FailIf;
-use crate::compare::ratio::{ERROR, compare};
+use crate::compare::ratio::compare;
 use crate::compare::{FAILED, Output, declare_void, primary_of, stored};
 use crate::options::Options;
 use crate::report::page;
@@ -88,8 +88,12 @@ fn check(
     let earlier = Vec::from_iter(baseline.cloned());
     let rounds = [[earlier, vec![run.clone()]]];
     let mut rows = match conditions.iter().any(|fail_if| fail_if.metric().is_none()) {
-        true => compare(&rounds, None, &primary, 0.0, ERROR)?.1,
+        true => compare(&rounds, None, &primary, 0.0)?,
         false => Vec::new(),
     };
-    stored::check(conditions, &rounds, &mut rows, is_mixed, Some(run))
+    let mut all = stored::check(conditions, &rounds, &mut rows, is_mixed, Some(run))?;
+    // One run can never exclude a regression, so here `slower` is only a limit.
+    all.iter_mut()
+        .for_each(|checked| checked.is_undecided = false);
+    Ok(all)
 }

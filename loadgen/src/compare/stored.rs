@@ -4,7 +4,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use crate::compare::fail_if::FailIf;
-use crate::compare::ratio::{Round, Row, Word, overall};
+use crate::compare::ratio::{Round, Row, Word};
 use crate::compare::{check_verdict, write};
 use crate::console;
 use crate::options::Options;
@@ -146,8 +146,7 @@ pub(super) fn check(
     }
     let check = |fail_if: &FailIf| {
         let absolute = alone.and_then(|run| fail_if.check_alone(run));
-        let mut checked =
-            absolute.map_or_else(|| fail_if.check(rounds, overall(rows), rows), Ok)?;
+        let mut checked = absolute.map_or_else(|| fail_if.check(rounds, rows), Ok)?;
         if is_mixed && fail_if.is_relative() && fail_if.metric().is_none_or(is_latency) {
             checked.found += ", but the latencies are not comparable";
         }

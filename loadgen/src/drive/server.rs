@@ -6,9 +6,10 @@
 
 use std::error::Error;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
@@ -83,10 +84,13 @@ impl Server {
                 process: None,
             });
         }
-        let words = command::parse(option, target, has_controller)?;
+        let mut words = command::parse(option, target, has_controller)?;
         let ports = Ports::reserve()?;
         let (addr, controller) = (ports.name_server, ports.controller);
         let folder = TempDir::with_prefix("loadgen-")?.keep();
+        if option != SERVER_OPTION {
+            use_fresh_copy(&mut words, &folder);
+        }
         let fill = |word: &String| {
             let word = word.replace("{controller}", &controller.to_string());
             let word = word.replace("{port}", &addr.port().to_string());
@@ -136,7 +140,10 @@ impl Server {
             text.replace(&addr.port().to_string(), "{port}")
         });
         server.engine = start_log.engine();
-        server.version = pid.filter(|_| server.engine.is_some()).and_then(version_of);
+        let program = pid
+            .filter(|_| server.engine.is_some())
+            .map(|pid| format!("/proc/{pid}/exe"));
+        server.version = program.and_then(|program| version_of(program.as_ref()));
         if host::listening_socket(addr)
             .is_some_and(|socket| socket.local_address.ip().is_unspecified())
         {
@@ -233,12 +240,31 @@ pub(crate) fn own_target() -> Result<String, &'static str> {
     )
 }
 
-/// Runs the program of a namesrv process with `--version`. Its responses only name the release of RocketMQ.
-fn version_of(pid: i32) -> Option<String> {
-    let output = Command::new(format!("/proc/{pid}/exe"))
-        .arg("--version")
-        .output()
-        .ok()?;
+/// Replaces a namesrv binary in a command by a copy in `folder`. Two files with the same bytes differ in speed by up to
+/// 3 % for as long as they stay in the page cache, so only fresh copies average that out.
+///
+/// Other programs may depend on their folder, and stay. So does a namesrv whose copy cannot run.
+fn use_fresh_copy(words: &mut [String], folder: &Path) -> Option<()> {
+    let first_setting = words.iter().position(|word| word.starts_with("-D"))?;
+    let word = words.get_mut(first_setting.checked_sub(1)?)?;
+    let (program, mut magic) = (which::which(&word).ok()?, [0; 4]);
+    File::open(&program).ok()?.read_exact(&mut magic).ok()?;
+    (magic == *b"\x7fELF").then_some(())?;
+    // The names of the file and of its folder tell loadgen about the process.
+    let parent = folder
+        .join("copy")
+        .join(program.parent()?.file_name().unwrap_or_default());
+    let copy = parent.join(program.file_name()?);
+    fs::create_dir_all(parent).ok()?;
+    fs::copy(program, &copy).ok()?;
+    version_of(&copy)?;
+    *word = copy.into_os_string().into_string().ok()?;
+    Some(())
+}
+
+/// Returns `None` unless the program is a namesrv. Its responses only name the release of RocketMQ.
+fn version_of(program: &Path) -> Option<String> {
+    let output = Command::new(program).arg("--version").output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
     let (version, _) = text.strip_prefix("namesrv ")?.split_once([',', '\n'])?;
     Some(version.to_owned())

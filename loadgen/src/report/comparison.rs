@@ -4,6 +4,8 @@ use crate::console::without_controls;
 use crate::report::sections::Checked;
 
 pub(crate) const COLUMN_TITLES: [&str; 6] = ["metric", "A", "B", "B/A", "interval", "verdict"];
+/// Folds everything but the verdict and its reasons away, on the page and on GitHub.
+pub(super) const DETAILS: &str = "<details><summary>All figures</summary>";
 
 /// Each string may have Markdown's code spans and bold text.
 #[derive(Default)]
@@ -11,7 +13,8 @@ pub(crate) struct ComparisonText {
     pub(crate) heading: String,
     /// Whether B is worse by a deciding metric.
     pub(crate) is_worse: bool,
-    pub(crate) void_reason: Option<String>,
+    /// Why the result is void, or has no verdict.
+    pub(crate) cause: Option<String>,
     /// One line for A, and one for B.
     pub(crate) servers: [String; 2],
     pub(crate) rows: Vec<RowText>,
@@ -28,27 +31,31 @@ pub(crate) struct RowText {
     /// In the order of [`COLUMN_TITLES`].
     pub(crate) cells: [String; 6],
     pub(crate) is_worse: bool,
+    /// Whether the row decides, and is slower, faster or open. The report begins with such rows.
+    pub(crate) is_finding: bool,
 }
 
 impl ComparisonText {
+    pub(super) fn findings(&self) -> Vec<&RowText> {
+        self.rows.iter().filter(|row| row.is_finding).collect()
+    }
+
     pub(crate) fn markdown(&self) -> String {
-        let mut table = vec![
-            markdown_row(COLUMN_TITLES),
-            markdown_row([":-", "-:", "-:", "-:", "-:", ":-"]),
-        ];
-        let rows = self.rows.iter().map(|row| row.cells.each_ref());
-        table.extend(rows.map(|cells| markdown_row(cells.map(String::as_str))));
-        let checked = Vec::from_iter(self.checked.iter().map(Checked::to_string));
-        let items = self.notes.iter().chain(&checked).chain(&self.footer);
+        let checked = self.checked.iter().map(|it| format!("- {it}"));
+        let items = self.notes.iter().chain(&self.footer);
         let [a, b] = &self.servers;
         let blocks = [
             vec![format!("### {}", self.heading)],
-            Vec::from_iter(self.void_reason.clone()),
+            Vec::from_iter(self.cause.clone()),
+            checked.collect(),
+            markdown_table(&self.findings()),
             // Two spaces at the end of a line are Markdown's line break.
             vec![format!("{a}  "), b.clone()],
-            table,
+            vec![DETAILS.to_owned()],
+            markdown_table(&Vec::from_iter(&self.rows)),
             vec![self.legend.clone()],
             items.map(|item| format!("- {item}")).collect(),
+            vec!["</details>".to_owned()],
         ];
         // A command or a stored text can have a line break, which would end its span, row or item.
         let join = |lines: &Vec<String>| -> String {
@@ -74,6 +81,16 @@ pub(super) fn split_code_span(text: &str) -> Option<(&str, &str, &str)> {
     let rest = span.trim_start_matches('`');
     let (code, after) = rest.split_once(&span[..span.len() - rest.len()])?;
     Some((before, code.trim_matches(' '), after))
+}
+
+/// Without rows, there is no table.
+fn markdown_table(rows: &[&RowText]) -> Vec<String> {
+    let head = [COLUMN_TITLES, [":-", "-:", "-:", "-:", "-:", ":-"]];
+    let cells = rows
+        .iter()
+        .map(|row| row.cells.each_ref().map(String::as_str));
+    let lines = head.into_iter().filter(|_| !rows.is_empty()).chain(cells);
+    lines.map(markdown_row).collect()
 }
 
 /// Pads the cells, so that the columns line up in a terminal.

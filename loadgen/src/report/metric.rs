@@ -48,6 +48,7 @@ pub(crate) fn text(path: &str, value: f64) -> String {
         Some("ms") => latency_text(value * 1e3),
         Some("bytes") => format!("{:.1} MiB", value / f64::from(1 << 20)),
         Some("share") => format!("{:.1} %", value * 100.0),
+        Some("factor") => format!("{value:.3}"),
         _ => count_text(value),
     }
 }

@@ -9,7 +9,7 @@ use plotters::prelude::*;
 
 use crate::judge::verdict::Verdict;
 use crate::plan::request::Op;
-use crate::report::comparison::{COLUMN_TITLES, ComparisonText, split_code_span};
+use crate::report::comparison::{COLUMN_TITLES, ComparisonText, DETAILS, RowText, split_code_span};
 use crate::report::metric::{text, value};
 use crate::report::result::{Disturbance, Requests, RunResult, Second};
 use crate::report::sections::Checked;
@@ -160,19 +160,29 @@ pub(crate) fn lead(comparison: &ComparisonText) -> String {
     let (class, heading) = (class_of(comparison.is_worse), inline(&comparison.heading));
     let mut html = format!("<h2{class}>{heading}</h2>");
     html += &conditions(&comparison.checked);
-    html += &paragraphs(&comparison.void_reason);
+    html += &paragraphs(&comparison.cause);
+    html += &ratios(&comparison.findings());
     html += &paragraphs(&comparison.servers);
-    html += "<table><tr>";
-    html.extend(COLUMN_TITLES.map(|title| format!("<th>{title}")));
-    for row in &comparison.rows {
-        html += &format!("<tr{}>", class_of(row.is_worse));
-        html.extend(row.cells.iter().map(|cell| format!("<td>{}", inline(cell))));
-    }
-    html += "</table>";
+    html += DETAILS;
+    html += &ratios(&Vec::from_iter(&comparison.rows));
     html += &paragraphs([&comparison.legend]);
     html += &paragraphs(&comparison.notes);
     html += &paragraphs(&comparison.footer);
-    format!("<section class=lead>{html}</section>")
+    format!("<section class=lead>{html}</details></section>")
+}
+
+/// Without rows, there is no table.
+fn ratios(rows: &[&RowText]) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let mut html = "<table><tr>".to_owned();
+    html.extend(COLUMN_TITLES.map(|title| format!("<th>{title}")));
+    for row in rows {
+        html += &format!("<tr{}>", class_of(row.is_worse));
+        html.extend(row.cells.iter().map(|cell| format!("<td>{}", inline(cell))));
+    }
+    html + "</table>"
 }
 
 const fn class_of(is_worse: bool) -> &'static str {
@@ -202,7 +212,11 @@ pub(crate) fn paragraphs(lines: impl IntoIterator<Item = impl AsRef<str>>) -> St
 
 fn conditions(checked: &[Checked]) -> String {
     let line = |checked: &Checked| {
-        let class = if checked.failed { "failed" } else { "passed" };
+        let class = if checked.failed || checked.is_undecided {
+            "failed"
+        } else {
+            "passed"
+        };
         format!("<p class={class}>{}</p>", inline(&checked.to_string()))
     };
     checked.iter().map(line).collect()

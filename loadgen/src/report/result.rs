@@ -60,6 +60,9 @@ pub struct RunResult {
     pub machine: Machine,
     pub server: Option<ServerUse>,
     pub seconds: Vec<Second>,
+    /// See [`Self::is_paired`].
+    #[serde(default)]
+    pub(crate) paired: bool,
     /// A time series of (seconds into the measurement, number of listed brokers). Each number holds until the next.
     pub listed_brokers: Vec<(f64, u32)>,
     /// `None` in a paired measurement, and in files from before 0.4.0.
@@ -306,11 +309,11 @@ impl RunResult {
             && (busy > BUSY_LIMIT || self.server_busy_share().is_some_and(has_spare_time))
     }
 
-    /// Whether this is one side of a paired measurement, whose figures each cover only one phase. Any other
-    /// run that knows the server's CPU time also knows that of other programs.
+    /// Whether this is one side of a paired measurement, whose figures each cover only one phase. Files of 0.13.0 and
+    /// earlier have no such mark, but only those of a pair know the server's CPU time and not that of other programs.
     pub(crate) fn is_paired(&self) -> bool {
         let is_unknown = self.machine.other_programs_share.is_none();
-        is_unknown && self.server.is_some() && self.upgraded_from.is_none()
+        self.paired || is_unknown && self.server.is_some() && self.upgraded_from.is_none()
     }
 
     /// The server's CPU utilization, averaged over its CPUs.

@@ -14,13 +14,20 @@ use crate::units::{Time, count_text, percent, seconds_text};
 pub struct Checked {
     pub fail_if: String,
     pub failed: bool,
+    /// `slower` has neither shown nor excluded a regression.
+    #[serde(default)]
+    pub is_undecided: bool,
     pub found: String,
 }
 
 impl Display for Checked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { fail_if, found, .. } = self;
-        let word = if self.failed { "FAILED" } else { "passed" };
+        let word = match (self.failed, self.is_undecided) {
+            (true, _) => "FAILED",
+            (false, true) => "NO VERDICT",
+            (false, false) => "passed",
+        };
         write!(f, "fail if `{fail_if}`: {word}, found {found}")
     }
 }

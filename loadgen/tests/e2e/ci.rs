@@ -26,14 +26,12 @@ fn with_regression() -> Home {
     home
 }
 
-#[test]
-fn the_log_of_the_workflow_has_the_failed_condition_and_its_figures() {
-    let home = with_regression();
-    // This stand-in compares the stored results instead of two servers.
+/// Runs the workflow's step with a stand-in for loadgen, which compares these stored results instead of two servers.
+fn run_workflow(home: &Home, results: &str) -> (i32, String) {
     let stand_in = home.path("target/release/loadgen");
     fs::create_dir_all(stand_in.parent().unwrap()).unwrap();
     symlink(loadgen().get_program(), home.path("loadgen")).unwrap();
-    let script = "#!/bin/sh\nshift 5\nexec ./loadgen compare a.json,a.json b.json,b.json \"$@\"\n";
+    let script = format!("#!/bin/sh\nshift 5\nexec ./loadgen compare {results} \"$@\"\n");
     fs::write(&stand_in, script).unwrap();
     fs::set_permissions(&stand_in, fs::Permissions::from_mode(0o755)).unwrap();
 
@@ -47,14 +45,26 @@ fn the_log_of_the_workflow_has_the_failed_condition_and_its_figures() {
     };
     let mut bash = Command::new("bash");
     bash.args(flags).args(["-c", script]);
-    let (code, log) = output(
+    output(
         bash.current_dir(home.path(""))
             .env("GITHUB_STEP_SUMMARY", "summary.md"),
-    );
+    )
+}
+
+#[test]
+fn the_workflow_repeats_a_comparison_without_a_verdict_once_and_then_fails() {
+    let (code, log) = run_workflow(&with_regression(), "a.json a.json");
+    assert_eq!((code, log.matches("NO VERDICT").count()), (3, 2), "{log}");
+}
+
+#[test]
+fn the_log_of_the_workflow_has_the_failed_condition_and_its_figures() {
+    let home = with_regression();
+    let (code, log) = run_workflow(&home, "a.json,a.json b.json,b.json");
     assert_eq!(code, 6, "{log}");
     for text in [log, home.read("summary.md")] {
         let condition = "fail if `slower`: FAILED, found server.cpu_per_request_us 1.20x";
-        assert!(text.contains(condition), "{text}");
+        assert_eq!(text.matches(condition).count(), 1, "{text}");
         assert!(text.contains("10 us |    12 us"), "{text}");
     }
 }

@@ -99,11 +99,6 @@ fn a_server_is_compared_with_itself_and_its_results_once_more() {
     assert!(first.is_primary && first.metric == "server.cpu_per_request_us");
     for row in &found.rows {
         assert_eq!(row.rounds.len(), 2);
-        // Twenty brokers register only a few times in a second.
-        if row.metric == "requests.register.p99_us" {
-            assert_eq!(row.interval, None);
-            continue;
-        }
         let (low, high) = row.interval.unwrap();
         assert!(
             row.a > 0.0 && low <= row.ratio && row.ratio <= high,
@@ -200,45 +195,9 @@ fn only_the_default_scenario_gets_an_open_loop() {
         tool.args(["--rounds=1", "--duration=200ms"]).args(words);
         let (code, all) = code_and_output(&tool.output().unwrap());
         assert_eq!(code, Some(0), "{all}");
-        assert_eq!(
-            all.contains("**open_loop.route.p99_us**"),
-            has_open_loop,
-            "{all}"
-        );
+        assert_eq!(all.contains("**open_loop.route."), has_open_loop, "{all}");
         let open = RunResult::read(&folder.join("open-round1-1a.json"));
         assert_eq!(open.is_ok_and(|run| !run.options.closed), has_open_loop);
-    }
-}
-
-#[test]
-fn a_p99_needs_a_hundred_samples() {
-    let home = Home::new();
-    let mut run = RunResult::parse(include_str!("../released/run-version-3.json")).unwrap();
-    for (count_of_b, heading) in [
-        (99, "a longer --duration would help"),
-        (100, "B is **faster**"),
-    ] {
-        for (name, count, p99_us) in [("a.json", 5000, 7770), ("b.json", count_of_b, 100)] {
-            let latency = run
-                .requests
-                .get_mut(&Op::Route)
-                .unwrap()
-                .latency
-                .as_mut()
-                .unwrap();
-            (latency.count, latency.p99_us) = (count, p99_us);
-            std::fs::write(home.path(name), serde_json::to_string(&run).unwrap()).unwrap();
-        }
-        let mut tool = tool();
-        tool.current_dir(home.path(""));
-        tool.args(["a.json,a.json", "b.json,b.json", "--json=found.json"]);
-        let (_, all) = code_and_output(&tool.output().unwrap());
-        let notes = read(&home.path("found.json")).notes;
-        assert!(notes.iter().all(|note| all.contains(note)), "{all}");
-        let is_noted = |note: &String| note.starts_with("Too few samples: `requests.route.p99_us`");
-        assert_eq!(notes.iter().any(is_noted), count_of_b == 99, "{all}");
-        assert!(all.contains(heading), "{all}");
-        assert_eq!(all.contains("7.77 ms"), count_of_b == 100, "{all}");
     }
 }
 
@@ -283,13 +242,10 @@ fn less_memory_is_not_called_faster() {
         tool.current_dir(home.path("")).args(two_rounds);
         tool.args(["--primary=server.memory_bytes", "--fail-if=slower"]);
         let (_, all) = code_and_output(&tool.output().unwrap());
-        for part in [
-            format!("B is **{word}**"),
-            format!("| {word} "),
-            format!("({word})"),
-        ] {
+        for part in [format!("B is **{word}**"), format!("| {word} ")] {
             assert!(all.contains(&part), "{part} is missing in\n{all}");
         }
+        assert_eq!(all.contains("(larger)"), word == "larger", "{all}");
     }
 }
 

@@ -18,6 +18,7 @@ mod lag;
 mod like;
 mod limits;
 mod lists;
+mod neighbour;
 mod node;
 mod overload;
 mod pages;

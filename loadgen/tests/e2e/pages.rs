@@ -60,7 +60,8 @@ fn the_page_of_a_comparison_starts_with_its_verdict_conditions_and_ratios() {
         let is_slower = factor > 1.0;
         assert_eq!(page.contains("<h2 class=worse>"), is_slower);
         let marked = Vec::from_iter(page.split("<tr class=worse>").skip(1));
-        assert_eq!(marked.len(), usize::from(is_slower));
+        // The row stands among the findings, and among all figures.
+        assert_eq!(marked.len(), 2 * usize::from(is_slower));
         let metric = "<td><b>server.cpu_per_request_us<";
         assert!(marked.iter().all(|row| row.starts_with(metric)));
     }
@@ -74,7 +75,7 @@ fn stored_text_does_not_break_the_markdown_of_a_comparison() {
     };
     let (text, page) = draw(edit, "compare b.json b.json --html=loadgen.html", 0);
     let lines = Vec::from_iter(text.lines());
-    let [.., host, command] = lines[..] else {
+    let [.., host, command, "", "</details>"] = lines[..] else {
         panic!("{text}");
     };
     assert!(

@@ -1,5 +1,8 @@
 //! Paired comparisons whose results do not depend on a quiet machine.
 
+use std::collections::BTreeSet;
+use std::path::Path;
+
 use loadgen::compare::Comparison;
 use loadgen::compare::ratio::{Row, Word};
 use loadgen::report::result::RunResult;
@@ -96,7 +99,8 @@ fn pairs_have_fresh_processes_unless_they_are_kept() {
                 .unwrap()
                 .machine
         });
-        assert_eq!(a.server_cpus, b.server_cpus);
+        assert!(a.server_cpus == b.server_cpus && a.server_cpus == a.tool_cpus);
+        assert!(a.other_programs_share.is_some());
         assert_eq!(
             [
                 a.server_pid == next_a.server_pid,
@@ -115,15 +119,11 @@ fn pairs_have_fresh_processes_unless_they_are_kept() {
 fn an_inconclusive_result_names_its_bounds_and_leaves_running_servers_empty() {
     let servers = [Server::start(), Server::start()];
     let [a, b] = servers.each_ref().map(|server| server.address.to_string());
-    // No interval lies within 0 %, and two pairs prove a difference in 1 of 20 comparisons at most.
-    let words = short(&["--min-effect=0"]);
-    let is_inconclusive = |_| {
-        let notes = compare(&a, &b, &words, 0).notes;
-        notes
-            .iter()
-            .any(|note| note.starts_with("Inconclusive: ") && note.contains("% worse"))
-    };
-    assert!((0..4).any(is_inconclusive));
+    // Two pairs cannot exclude every regression in each deciding metric.
+    let notes = compare(&a, &b, &short(&["--min-effect=0"]), 0).notes;
+    for part in ["Inconclusive: ", "The host took "] {
+        assert!(notes.iter().any(|note| note.starts_with(part)), "{part}");
+    }
     for server in &servers {
         assert_eq!(list_brokers(server.address), Ok(Vec::new()));
     }
@@ -137,11 +137,9 @@ fn a_delay_shows_in_the_rows_of_its_kind() {
         let found = compare(&a, &b, &short(&[]), 0);
         for kind in ["broker_list", "register", "change"] {
             let row = row(&found, &format!("requests.{kind}.p50_us"));
-            assert!(row.is_primary && row.a < 200e3);
+            assert!(!row.is_primary && row.a < 200e3);
             assert_eq!(row.b >= 200e3, delayed.contains(&kind), "{kind}");
         }
-        let note = format!("Too few samples: `requests.{}.p99_us`", delayed[0]);
-        assert!(found.notes.iter().any(|it| it.starts_with(&note)));
     }
 }
 
@@ -172,7 +170,7 @@ fn partial_lists_are_merged_and_verified() {
     let serve = |how| serve(Fault::Partial(how)).to_string();
     let right = serve(Changes::Right);
     let found = compare(&right, &serve(Changes::Right), &short(&[]), 0);
-    assert!(row(&found, "partial_list.changed.p50_us").is_primary);
+    assert!(row(&found, "partial_list.changed.cpu_us").is_primary);
     for (how, brokers, finding) in [
         (
             Changes::Missed,
@@ -215,16 +213,25 @@ fn a_small_cluster_gets_partial_lists_in_each_shape() {
 #[test]
 #[ignore = "waits, extra: three comparisons"]
 fn a_note_replaces_the_rows_of_partial_lists_if_there_are_none() {
-    let [a, b] = ["changes", "full"].map(|it| format!("{} -Dnamesrv.brokerLists={it}", binary()));
+    let server = format!("{} -Dnamesrv.brokerLists=full", binary());
     let is_partial = |row: &Row| row.metric.starts_with("partial_list");
-    let full = "because server B sends only full broker lists";
+    let full = "because both servers send only full broker lists";
     for (words, why) in [(&[][..], full), (&["--brokers=1"], "only one broker")] {
-        let found = compare(&a, &b, &short(words), 0);
+        let found = compare(&server, &server, &short(words), 0);
         assert!(found.notes.iter().any(|note| note.contains(why)));
         assert!(!found.rows.iter().any(is_partial));
     }
     let words = short(&["--primary=partial_list.changed.cpu_us"]);
-    assert!(expect(&a, &b, &words, 1).contains(full));
+    assert!(expect(&server, &server, &words, 1).contains(full));
+}
+
+#[test]
+#[ignore = "waits: two pairs of servers"]
+fn a_server_that_has_lost_its_partial_lists_is_slower() {
+    let [a, b] = ["changes", "full"].map(|it| format!("{} -Dnamesrv.brokerLists={it}", binary()));
+    let found = compare(&a, &b, &short(&["--fail-if=slower"]), 6);
+    let size = row(&found, "partial_list.unchanged.size");
+    assert!(size.is_primary && size.verdict == Word::Slower, "{size:?}");
 }
 
 #[test]
@@ -263,6 +270,19 @@ fn a_comparison_with_a_cold_jvm_is_void() {
     assert!(separate.contains(" --keep-servers --warm-rounds 100`"));
 
     assert!(!expect(binary(), binary(), &short(&[]), 0).contains("**void**"));
+}
+
+#[test]
+#[ignore = "waits: two pairs of servers"]
+fn each_pair_runs_fresh_copies_of_the_program() {
+    let home = Home::new();
+    let list = home.path("programs").display().to_string();
+    let server = server_behind(&format!("sh -c 'echo $1 >> {list}; exec \"$@\"' -"));
+    compare(&server, &server, &short(&[]), 0);
+    let programs = home.read("programs");
+    let programs = BTreeSet::from_iter(programs.lines());
+    assert_eq!(programs.len(), 4);
+    assert!(!programs.iter().any(|path| Path::new(path).exists()));
 }
 
 #[test]

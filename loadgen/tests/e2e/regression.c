@@ -1,9 +1,11 @@
 // Preloaded into namesrv: a regression of a known size. Before each response of
-// the KINDS, the thread burns PERCENT of the CPU time that it has used since its last response, and sleeps
-// for SLEEP_US. All three are macros. The other server gets KINDS=0, so both pay for the bookkeeping.
+// the KINDS, the thread burns PERCENT of the CPU time that it has used since its last response. Before one in ONE_IN
+// of them, it also sleeps for SLEEP_US and spins for SPIN_US. All are macros. The other server gets KINDS=0, so both
+// pay for the bookkeeping.
 // With io_uring, only single responses are affected, because batches are sent through the ring.
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <time.h>
@@ -44,13 +46,15 @@ static int kind_of(const struct iovec *parts, size_t count) {
 
 static void regress(const struct iovec *parts, size_t count) {
   static thread_local long long last, owed;
-  bool is_affected = kind_of(parts, count) & (KINDS);
+  // Otherwise the compiler would remove the bookkeeping for KINDS=0.
+  static volatile int kinds = KINDS;
+  bool is_affected = kind_of(parts, count) & kinds, is_chosen = rand() % ONE_IN == 0;
   long long start = cpu_ns(), now = start;
   if (is_affected) {
-    owed += (start - last) * PERCENT / 100;
+    owed += (start - last) * PERCENT / 100 + is_chosen * SPIN_US * 1000LL;
     while (now - start < owed) now = cpu_ns();
     owed -= now - start;
-    if (SLEEP_US) usleep(SLEEP_US);
+    if (SLEEP_US && is_chosen) usleep(SLEEP_US);
   }
   last = now;
 }

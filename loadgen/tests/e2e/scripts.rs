@@ -62,7 +62,7 @@ fn compare(words: &str) -> String {
 fn latencies_of_two_methods_are_not_comparable() {
     let mixed = compare("old.json new.json --fail-if=slower");
     assert!(
-        mixed.contains("(cannot tell), but the latencies are not comparable"),
+        mixed.contains("is excluded, but the latencies are not comparable"),
         "{mixed}"
     );
     assert!(compare("old.json slow.json").contains("B is **slower**"));
@@ -118,7 +118,7 @@ fn one_run_of_each_server_shows_no_gain_and_no_interval() {
         output(tool.args(["--fail-if=slower", "--fail-if=server.cpu_per_request_us>2x"]))
     };
     let (code, text) = compare(["a.json", "b.json"]);
-    assert!(code == 0 && text.contains("**cannot tell**"), "{text}");
+    assert!(code == 3 && text.contains("`slower`: NO VERDICT"), "{text}");
     assert!(
         !text.contains("faster") && !text.contains("excludes 1"),
         "{text}"

@@ -106,7 +106,7 @@ impl<'a> Cluster<'a> {
             Phase::Lists => poll(pollers + number % (options.brokers - pollers)),
             Phase::UnchangedLists | Phase::ChangedLists => poll(number % pollers),
             Phase::Registrations => self.registration(number % options.brokers),
-            Phase::ClosedLoop | Phase::Reads | Phase::DuringRegistration => {
+            Phase::Bursts | Phase::Reads | Phase::DuringRegistration => {
                 self.read(number % options.clients, number / options.clients)
             }
             Phase::Changes => {

@@ -1,5 +1,4 @@
-//! Sends requests to both compared servers from one thread, measures the latencies and verifies the
-//! responses.
+//! Sends requests to both compared servers from one thread, measures their costs and verifies the responses.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, ErrorKind};
@@ -11,14 +10,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use namesrv::rt::enable_timestamps;
 use namesrv::wire::codes::response;
-use nix::time::ClockId;
-use nix::unistd::Pid;
 use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
 use rustix::io::retry_on_intr;
 use rustix::net::sockopt::set_socket_linger;
 
 use super::cluster::{Call, Cluster};
 use super::connection::Connection;
+use super::meter::{Cost, CpuMeter, TICK};
 use super::samples::Sample;
 use crate::access::Access;
 use crate::compare::Stop;
@@ -32,8 +30,6 @@ use crate::plan::encode::{encode_signed, frame};
 use crate::plan::request::{Op, Request};
 use crate::units::{MILLISECOND, Nanos, SECOND, Time};
 
-/// After a send, loadgen busy-polls for this long, so that latencies do not include its own wake-up time.
-const BUSY_POLL: Nanos = 5 * MILLISECOND;
 /// Longest sleep while waiting for responses. It bounds how late a request timeout is noticed.
 const MAX_SLEEP: Nanos = 100 * MILLISECOND;
 const RECEIVE_BYTES: usize = 256 << 10;
@@ -52,13 +48,11 @@ pub(super) struct Endpoint {
 struct Peer {
     connection: Connection,
     inbound: Inbound,
-    in_flight: u32,
 }
 
 struct InFlight {
     call: Call,
     sent: Nanos,
-    neighbour_cpu: Option<Nanos>,
 }
 
 struct Side {
@@ -69,22 +63,7 @@ struct Side {
     verified: HashMap<Request, Bytes>,
     /// The table that each broker has built from this server's lists.
     tables: MergedTables,
-    neighbour: Neighbour,
-}
-
-/// The CPU clock of the other server in the comparison. If the two servers share CPUs, the other server's
-/// work can delay this server's responses.
-struct Neighbour {
-    /// `None` if the servers do not compete for CPUs.
-    clock: Option<ClockId>,
-    cpu_count: u64,
-}
-
-impl Neighbour {
-    /// The other server's CPU time so far, divided by its number of CPUs.
-    fn cpu(&self) -> Option<Nanos> {
-        Some(Duration::from(self.clock?.now().ok()?).as_nanos() as Nanos / self.cpu_count)
-    }
+    cpu: CpuMeter,
 }
 
 /// An encoded request, which can be sent once to each server.
@@ -97,55 +76,46 @@ pub(super) struct Frame {
 pub(super) struct Driver<'a> {
     pub(super) cluster: &'a Cluster<'a>,
     pub(super) servers: &'a [Endpoint; 2],
-    /// One latency sample per response, for servers A and B, in the order of arrival.
+    /// One sample per response, for servers A and B, in the order of arrival.
     pub(super) samples: [Vec<Sample>; 2],
+    /// One entry per call of [`Self::measure`].
+    pub(super) costs: [Vec<Cost>; 2],
     pub(super) access: &'a Access,
     pub(super) pauses: &'a Pauses,
     sides: [Side; 2],
     epoll: OwnedFd,
     buffer: Vec<u8>,
     last_opaque: i32,
-    last_sent: Nanos,
-    has_own_cpu: bool,
+    last_arrived: Nanos,
 }
 
 impl<'a> Driver<'a> {
-    /// `cpu` is the CPU that the calling thread is pinned to. The driver busy-polls only if neither server can run
-    /// on that CPU.
     pub(super) fn new(
         cluster: &'a Cluster<'a>,
         servers: &'a [Endpoint; 2],
         access: &'a Access,
         pauses: &'a Pauses,
-        cpu: usize,
     ) -> Result<Self, Stop> {
         let options = &cluster.plan.options;
-        let [a, b] = servers;
-        let do_compete = a.pid != b.pid && a.cpus.iter().any(|cpu| b.cpus.contains(cpu));
-        let sides = [b, a].map(|other| Side {
+        let sides = servers.each_ref().map(|server| Side {
             peers: Vec::new(),
             in_flight: BTreeMap::new(),
             verified: HashMap::new(),
             tables: MergedTables::new(options.brokers as usize),
-            neighbour: Neighbour {
-                clock: ClockId::pid_cpu_clock_id(Pid::from_raw(other.pid))
-                    .ok()
-                    .filter(|_| do_compete),
-                cpu_count: other.cpus.len().max(1) as u64,
-            },
+            cpu: CpuMeter::new(server.pid),
         });
         Ok(Self {
             cluster,
             servers,
             samples: Default::default(),
+            costs: Default::default(),
             access,
             pauses,
             sides,
             epoll: epoll::create(epoll::CreateFlags::CLOEXEC).map_err(Stop::other)?,
             buffer: vec![0; RECEIVE_BYTES],
             last_opaque: 0,
-            last_sent: 0,
-            has_own_cpu: servers.iter().all(|server| !server.cpus.contains(&cpu)),
+            last_arrived: 0,
         })
     }
 
@@ -165,13 +135,14 @@ impl<'a> Driver<'a> {
                     (!server.is_kept).then_some(Duration::ZERO),
                 )
                 .map_err(Stop::other)?;
+                // A response can arrive long before this thread gets its CPU back.
+                let _ = enable_timestamps(connection.socket.as_fd());
                 let key = epoll::EventData::new_u64(u64::from(peer) * 2 + side as u64);
                 epoll::add(&self.epoll, &connection.socket, key, epoll::EventFlags::IN)
                     .map_err(Stop::other)?;
                 self.sides[side].peers.push(Peer {
                     connection,
                     inbound: Inbound::default(),
-                    in_flight: 0,
                 });
             }
         }
@@ -181,14 +152,6 @@ impl<'a> Driver<'a> {
     pub(super) fn into_connections(self) -> Vec<Connection> {
         let peers = self.sides.into_iter().flat_map(|side| side.peers);
         peers.map(|peer| peer.connection).collect()
-    }
-
-    /// From now on, a latency ends with the kernel's receive timestamp, if there is one. Call this before the
-    /// thread takes on other work than polling.
-    pub(super) fn enable_timestamps(&self) {
-        for peer in self.sides.iter().flat_map(|side| &side.peers) {
-            let _ = enable_timestamps(peer.connection.socket.as_fd());
-        }
     }
 
     pub(super) fn encode(&mut self, call: Call) -> Result<Frame, Stop> {
@@ -211,8 +174,29 @@ impl<'a> Driver<'a> {
         })
     }
 
-    pub(super) fn send(&mut self, side: usize, frame: &Frame) -> Result<(), Stop> {
-        self.submit(side, frame, None).map(drop)
+    /// Sends requests to one server, and waits for their responses. Nothing else may be in flight. Returns the time for
+    /// which the server has worked or slept.
+    pub(super) fn measure(&mut self, side: usize, frames: &[Frame]) -> Result<Nanos, Stop> {
+        let (began, mut asleep) = (host::now(), 0);
+        frames.iter().try_for_each(|frame| self.send(side, frame))?;
+        while self.in_flight() > 0 {
+            // The server may have responded and gone to sleep between the first poll and the look at its threads.
+            if !self.poll(TICK)? && host::is_asleep(self.servers[side].pid) && !self.poll(0)? {
+                asleep += TICK;
+            }
+        }
+        let (cpu, elapsed) = (self.take_cpu(side), self.last_arrived - began);
+        self.costs[side].push(Cost {
+            cpu,
+            asleep,
+            elapsed,
+        });
+        Ok(cpu + asleep)
+    }
+
+    /// Returns the server's CPU time that no exchange has had yet, and keeps it out of the next one.
+    pub(super) fn take_cpu(&mut self, side: usize) -> Nanos {
+        self.sides[side].cpu.take()
     }
 
     /// Sends a request to one server after the other, and waits for each response. Nothing else may be in flight.
@@ -237,25 +221,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Sends a request like [`Self::send`], and returns the send time. Also records the other server's CPU
-    /// time while the request is in flight ([`Sample::neighbour_cpu`]).
-    ///
-    /// Closed-loop throughput tests use plain `send` to avoid a bias: reading the CPU clock takes longer for
-    /// a server with more threads.
-    pub(super) fn send_tracking_neighbour(
-        &mut self,
-        side: usize,
-        frame: &Frame,
-    ) -> Result<Nanos, Stop> {
-        self.submit(side, frame, self.sides[side].neighbour.cpu())
-    }
-
-    fn submit(
-        &mut self,
-        side: usize,
-        frame: &Frame,
-        neighbour_cpu: Option<Nanos>,
-    ) -> Result<Nanos, Stop> {
+    pub(super) fn send(&mut self, side: usize, frame: &Frame) -> Result<(), Stop> {
         let (own, call) = (&mut self.sides[side], frame.call);
         if call.op == Op::Change {
             own.verified.clear();
@@ -265,17 +231,8 @@ impl<'a> Driver<'a> {
         peer.connection
             .send(&frame.bytes)
             .map_err(|error| broken(side, &error))?;
-        peer.in_flight += 1;
-        own.in_flight.insert(
-            frame.opaque,
-            InFlight {
-                call,
-                sent,
-                neighbour_cpu,
-            },
-        );
-        self.last_sent = sent;
-        Ok(sent)
+        own.in_flight.insert(frame.opaque, InFlight { call, sent });
+        Ok(())
     }
 
     /// Requests in flight on both servers together.
@@ -283,15 +240,9 @@ impl<'a> Driver<'a> {
         self.sides.iter().map(|side| side.in_flight.len()).sum()
     }
 
-    pub(super) fn is_waiting(&self, peer: u32) -> bool {
-        self.sides
-            .iter()
-            .any(|side| side.peers[peer as usize].in_flight > 0)
-    }
-
     pub(super) fn receive_while(&mut self, condition: impl Fn(&Self) -> bool) -> Result<(), Stop> {
         while condition(self) {
-            self.poll(Nanos::MAX)?;
+            self.poll(MAX_SLEEP)?;
         }
         Ok(())
     }
@@ -300,40 +251,24 @@ impl<'a> Driver<'a> {
         self.receive_while(|driver| driver.in_flight() > 0)
     }
 
-    /// Receives responses until `deadline`. Polls the sockets at least once, even if the deadline has passed.
-    pub(super) fn receive_until(&mut self, deadline: Nanos) -> Result<(), Stop> {
-        self.poll(deadline)?;
-        while host::now() < deadline {
-            self.poll(deadline)?;
-        }
-        Ok(())
-    }
-
-    fn poll(&mut self, deadline: Nanos) -> Result<(), Stop> {
-        let now = host::now();
-        if !self.has_own_cpu || now > self.last_sent + BUSY_POLL {
-            // Wait by calling `poll` on the epoll descriptor, because the timeout of `epoll_wait` has only
-            // millisecond resolution.
-            let timeout = Timespec {
-                tv_sec: 0,
-                tv_nsec: deadline.saturating_sub(now).min(MAX_SLEEP) as _,
-            };
-            let mut fds = [PollFd::new(&self.epoll, PollFlags::IN)];
-            retry_on_intr(|| poll(&mut fds, Some(&timeout))).map_err(Stop::other)?;
-        }
+    /// Waits for at most `timeout`, and returns whether anything has arrived.
+    fn poll(&mut self, timeout: Nanos) -> Result<bool, Stop> {
+        // The timeout of `epoll_wait` has only millisecond resolution.
+        await_input(&self.epoll, timeout).map_err(Stop::other)?;
         let mut events = [MaybeUninit::uninit(); MAX_EVENTS];
         let (events, _) = epoll::wait(&self.epoll, &mut events, Some(&Timespec::default()))
             .map_err(Stop::other)?;
         if events.is_empty() {
-            return self.check_timeouts();
+            return self.check_timeouts().map(|()| false);
         }
         let mut keys = events.iter().map(|event| { event.data }.u64());
-        keys.try_for_each(|key| self.receive(key as usize % 2, (key / 2) as u32))
+        keys.try_for_each(|key| self.receive(key as usize % 2, (key / 2) as u32))?;
+        Ok(true)
     }
 
     fn check_timeouts(&self) -> Result<(), Stop> {
         for (side, own) in self.sides.iter().enumerate() {
-            let Some(InFlight { call, sent, .. }) = own.in_flight.values().next() else {
+            let Some(InFlight { call, sent }) = own.in_flight.values().next() else {
                 continue;
             };
             let limit = call.op.time_limit(&self.cluster.plan.options);
@@ -354,7 +289,6 @@ impl<'a> Driver<'a> {
         let Peer {
             connection,
             inbound,
-            in_flight,
         } = &mut own.peers[peer as usize];
         let (mut input, timestamp) = connection
             .receive(&mut self.buffer)
@@ -380,10 +314,6 @@ impl<'a> Driver<'a> {
                 .remove(&answer.opaque)
                 .filter(|pending| pending.call.peer == peer);
             let pending = pending.ok_or_else(|| garbled("a response belongs to no request"))?;
-            *in_flight -= 1;
-            let neighbour_cpu = pending
-                .neighbour_cpu
-                .and_then(|before| own.neighbour.cpu()?.checked_sub(before));
             let (request, list) = (pending.call.request, inbound.list_kind());
             let is_success = answer.code == response::SUCCESS;
             let is_list = is_success && request == Request::BrokerList;
@@ -404,22 +334,30 @@ impl<'a> Driver<'a> {
             if is_list && list == ListKind::Full {
                 own.tables.replace(slot, &truth(), &answer.body);
             }
+            let body_bytes = answer.body.len();
             if is_cacheable && !is_cached {
                 own.verified.insert(request, answer.body);
             }
             let arrived = timestamp
                 .filter(|at| *at >= pending.sent)
                 .unwrap_or(read_at);
+            self.last_arrived = self.last_arrived.max(arrived);
             self.samples[side].push(Sample {
-                peer,
                 latency: arrived - pending.sent,
-                neighbour_cpu: neighbour_cpu.unwrap_or(0),
+                body_bytes,
                 is_cached,
                 list,
             });
         }
         Ok(())
     }
+}
+
+pub(super) fn await_input(file: impl AsFd, timeout: Nanos) -> io::Result<()> {
+    let timeout = Timespec::try_from(Duration::from_nanos(timeout)).map_err(io::Error::other)?;
+    let mut files = [PollFd::new(&file, PollFlags::IN)];
+    retry_on_intr(|| poll(&mut files, Some(&timeout)))?;
+    Ok(())
 }
 
 pub(super) fn random_order() -> [usize; 2] {

@@ -4,19 +4,17 @@
 //! The large broker shares no topic with the simulated cluster, so the routes that clients read stay the same.
 
 use std::io::{self, ErrorKind, Write};
-use std::mem::take;
 use std::time::Duration;
 
 use namesrv::wire::codes::response;
 
 use super::connection::Connection;
-use super::driver::{Driver, random_order};
-use super::load::{MAX_IN_FLIGHT, SETTLE_TIME, count_for, time_after_joins};
-use super::samples::{Measurement, PhaseResult, quantile, subtract_neighbour};
+use super::driver::{Driver, await_input, random_order};
+use super::load::run_phase;
+use super::samples::{Measurement, PhaseResult};
 use crate::compare::Stop;
 use crate::compare::paired_metrics::Phase;
 use crate::drive::inbound::Inbound;
-use crate::drive::outbound::WRITE_BYTES;
 use crate::host;
 use crate::options::Options;
 use crate::plan::encode::outside_registration;
@@ -27,11 +25,8 @@ const PHASE: Phase = Phase::DuringRegistration;
 const TOPICS: u32 = 10_000;
 /// The id of each large registration, which no other request has.
 const OPAQUE: i32 = i32::MAX;
-/// The mean time between two reads, as a multiple of the slower server's median latency for single reads. So
-/// the reads leave most of the CPU time to the registration.
-const READ_SPACING: Nanos = 8;
-/// How often the large broker's socket is checked while the thread has nothing to write.
-const POLL: Nanos = 50_000;
+/// The longest pause between two reads. So the reads leave most of the CPU time to the registration.
+const MAX_READ_PAUSE: Nanos = 400_000;
 
 /// The number of the large broker. It is the master of a group after those of the cluster.
 pub(super) fn number(options: &Options) -> u32 {
@@ -61,11 +56,11 @@ impl From<Stop> for Failure {
 }
 
 impl LargeBroker {
-    /// Runs the phase, and adds it to the `measurements` of the other phases.
+    /// Runs the phase, and adds it to the `measurement` of the other phases.
     pub(super) fn measure(
         &mut self,
         driver: &mut Driver<'_>,
-        measurements: &mut [Measurement; 2],
+        measurement: &mut Measurement,
     ) -> Result<(), Stop> {
         if self.refusal.is_some() {
             return Ok(());
@@ -73,24 +68,8 @@ impl LargeBroker {
         if self.frames.is_empty() {
             self.frames = encode(driver)?;
         }
-        let [a, b] = measurements
-            .each_ref()
-            .map(|it| quantile(&it[&Phase::Reads].samples, 0.5));
-        match self.alternate(driver, a.max(b) * READ_SPACING) {
-            Ok(()) => {
-                for (measurement, mut samples) in
-                    measurements.iter_mut().zip(take(&mut driver.samples))
-                {
-                    subtract_neighbour(&mut samples);
-                    measurement.insert(
-                        PHASE,
-                        PhaseResult {
-                            samples,
-                            ..PhaseResult::default()
-                        },
-                    );
-                }
-            }
+        match self.alternate(driver) {
+            Ok(results) => drop(measurement.0.insert(PHASE, results)),
             Err(Failure::Refused(side, why)) => {
                 self.refusal = Some(format!(
                     "Not measured: `during_registration.*`, because server {} did not accept a \
@@ -103,22 +82,14 @@ impl LargeBroker {
         Ok(())
     }
 
-    fn alternate(&self, driver: &mut Driver<'_>, spacing: Nanos) -> Result<(), Failure> {
-        let options = &driver.cluster.plan.options;
-        driver.enable_timestamps();
+    /// The first registration of the warm-up creates the topics.
+    fn alternate(&self, driver: &mut Driver<'_>) -> Result<[PhaseResult; 2], Failure> {
         let mut links = [Link::open(driver, 0)?, Link::open(driver, 1)?];
-        let mut register_with_both = |driver: &mut Driver<'_>, turn: u32| {
-            let frame = &self.frames[turn as usize % 2];
-            random_order()
-                .into_iter()
-                .try_for_each(|side| links[side].register(driver, frame, spacing))
-        };
-        // The first registration creates the topics, and serves as the warm-up.
-        register_with_both(driver, 1)?;
-        driver.receive_until(host::now() + time_after_joins(options))?;
-        driver.samples = Default::default();
-        count_for(options.duration.0 * PHASE.percent() / 100)
-            .try_for_each(|turn| register_with_both(driver, turn))
+        run_phase(driver, PHASE, |driver, number| {
+            let frame = &self.frames[number as usize % 2];
+            let sides = random_order().into_iter();
+            sides.map(|side| links[side].register(driver, frame)).sum()
+        })
     }
 }
 
@@ -154,52 +125,41 @@ impl Link {
         })
     }
 
-    /// Sends a registration, and reads routes at random times until the server has accepted it.
-    fn register(
-        &mut self,
-        driver: &mut Driver<'_>,
-        frame: &[u8],
-        spacing: Nanos,
-    ) -> Result<(), Failure> {
+    /// Sends a registration, and reads routes at random times until the server has accepted it. Returns the time for
+    /// which the server has worked or slept.
+    fn register(&mut self, driver: &mut Driver<'_>, frame: &[u8]) -> Result<Nanos, Failure> {
         let side = self.side;
         let refused = |error| Failure::Refused(side, error);
         let bytes = self.connection.encrypt(frame).map_err(refused)?;
         let limit = Op::Register.time_limit(&driver.cluster.plan.options);
         let (mut unsent, began) = (&bytes[..], host::now());
-        let mut next_read = began;
-        while !self.is_accepted().map_err(refused)? {
-            let written = self.write(unsent).map_err(refused)?;
-            unsent = &unsent[written..];
-            let now = host::now();
-            if driver.pauses.has_timed_out(began, limit) {
+        let mut work = 0;
+        loop {
+            unsent = &unsent[self.write(unsent).map_err(refused)?..];
+            let pause = fastrand::u64(..MAX_READ_PAUSE);
+            await_input(&self.connection.socket, pause).map_err(refused)?;
+            work += driver.take_cpu(side);
+            let is_accepted = self.is_accepted().map_err(refused)?;
+            // Even a server that is done within the first pause needs a sample.
+            if !is_accepted || driver.samples[side].is_empty() {
+                let number = driver.samples[side].len() as u32;
+                let read = driver.encode(driver.cluster.next_call(PHASE, number))?;
+                work += driver.measure(side, &[read])?;
+            }
+            if is_accepted {
+                return Ok(work);
+            } else if driver.pauses.has_timed_out(began, limit) {
                 let why = format!("no response within {}", Time(limit));
                 return Err(refused(io::Error::other(why)));
             }
-            if now >= next_read && driver.in_flight() < MAX_IN_FLIGHT {
-                let number = driver.samples[side].len() + driver.in_flight();
-                let read = driver.encode(driver.cluster.next_call(PHASE, number as u32))?;
-                next_read =
-                    driver.send_tracking_neighbour(side, &read)? + fastrand::u64(..=2 * spacing);
-            }
-            driver.receive_until(if written > 0 {
-                now
-            } else {
-                next_read.min(now + POLL)
-            })?;
         }
-        driver.drain()?;
-        Ok(driver.receive_until(host::now() + SETTLE_TIME)?)
     }
 
     fn write(&mut self, unsent: &[u8]) -> io::Result<usize> {
         if unsent.is_empty() {
             return Ok(0);
         }
-        match self
-            .connection
-            .socket
-            .write(&unsent[..unsent.len().min(WRITE_BYTES)])
-        {
+        match self.connection.socket.write(unsent) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(0),
             written => written,
         }

@@ -5,54 +5,21 @@ use std::mem::take;
 
 use super::cluster::Call;
 use super::driver::{Driver, failure, random_order};
+use super::meter::Budget;
+use super::method::MAX_PAIR_TIME;
 use super::partial_lists::{self, PartialLists};
-use super::samples::{Measurement, PhaseResult, quantile, subtract_neighbour};
+use super::samples::{Measurement, PhaseResult};
 use crate::compare::Stop;
 use crate::compare::paired_metrics::Phase;
-use crate::compare::ratio::median;
-use crate::host::{self, ProcessSample};
+use crate::host::ProcessSample;
 use crate::judge::Fault;
-use crate::options::Options;
-use crate::units::{MILLISECOND, Nanos};
+use crate::units::Nanos;
 
 /// Maximum number of requests in flight outside the measurement, while brokers register or routes are
 /// checked.
 const SETUP_IN_FLIGHT: usize = 256;
-/// Maximum number of requests in flight in an open loop. Bounds the backlog while a server pauses.
-pub(super) const MAX_IN_FLIGHT: usize = 1024;
-/// Sets the open-loop request rate: the interval is this factor times the slower server's median latency.
-///
-/// It must exceed 1, or requests would queue at the slower server. That server would then process
-/// them in batches, which would unfairly lower its CPU time per request.
-const SPACING: f64 = 1.5;
-/// Minimum number of route reads per closed-loop burst. Each burst goes to one server, and takes a
-/// few milliseconds.
-const SLICE_READS: usize = 256;
-/// Time limit for sending one closed-loop burst. Only a very slow server reaches it.
-const MAX_SLICE_TIME: Nanos = 200 * MILLISECOND;
-/// Delay before reading a server's CPU clock, to let the server go idle. The clock is exact only while the
-/// server sleeps.
-pub(super) const SETTLE_TIME: Nanos = 2 * MILLISECOND;
-/// How long to wait for work that a server does after acknowledging a change, such as saving its routing
-/// tables.
-const DEFERRED_WORK_TIME: Nanos = 30 * MILLISECOND;
-/// How long to wait for a task that runs once a second and handles the brokers that have joined. Each server has
-/// its own timer, so that work would otherwise fall into different phases for A and B.
-const PERIODIC_WORK_TIME: Nanos = 1100 * MILLISECOND;
-/// From this product of brokers and their topics on, loadgen waits for that task. A smaller cluster leaves too little
-/// work to matter, and its comparison gains more from further pairs.
-const MANY_TOPICS: u64 = 200_000;
 
-/// Returns how long to wait for the work that the servers defer after new brokers have joined.
-pub(super) fn time_after_joins(options: &Options) -> Nanos {
-    match u64::from(options.brokers) * u64::from(options.topics) {
-        MANY_TOPICS.. => PERIODIC_WORK_TIME,
-        _ => DEFERRED_WORK_TIME,
-    }
-}
-
-/// Registers all brokers with both servers, and waits for the work that the servers defer. The rest of the setup
-/// takes place during that wait.
+/// Registers all brokers with both servers, and connects the clients.
 pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
     let cluster = driver.cluster;
     let topology = &cluster.plan.topology;
@@ -65,7 +32,6 @@ pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
     for brokers in [masters, slaves] {
         send_all(driver, brokers.into_iter().map(registration))?;
     }
-    let settled = host::now() + time_after_joins(&cluster.plan.options);
     driver.connect(topology.brokers + cluster.plan.options.clients)?;
     // A broker registers again if its group has grown since. After that, the measured registrations take the
     // server's fast path for unchanged groups.
@@ -80,27 +46,25 @@ pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
     )?;
     // Read the routes that `Phase::Changes` will modify, so that the servers may cache them. Reading them
     // again after the phases reveals a stale cache.
-    send_all(driver, cluster.reads_of_changes())?;
-    driver.receive_until(settled.max(host::now() + DEFERRED_WORK_TIME))
+    send_all(driver, cluster.reads_of_changes())
 }
 
-/// Runs the phases of [`Phase::ALL`], and returns the measurements of servers A and B.
+/// Runs the phases of [`Phase::ALL`].
 pub(super) fn measure(
     driver: &mut Driver<'_>,
     partial_lists: &mut PartialLists,
-) -> Result<[Measurement; 2], Stop> {
-    let mut measurements = <[Measurement; 2]>::default();
+) -> Result<Measurement, Stop> {
+    let mut measurement = Measurement::default();
     for phase in Phase::ALL {
-        if phase.has_partial_lists() && !partial_lists.prepare(driver)? {
+        if phase.has_partial_lists() && !partial_lists.prepare(driver, phase)? {
             continue;
         }
-        for (measurement, result) in measurements.iter_mut().zip(run_phase(driver, phase)?) {
-            measurement.insert(phase, result);
-        }
+        let results = run_phase(driver, phase, |driver, number| step(driver, phase, number))?;
+        measurement.0.insert(phase, results);
         partial_lists::restore(driver)?;
     }
     send_all(driver, driver.cluster.reads_of_changes())?;
-    Ok(measurements)
+    Ok(measurement)
 }
 
 fn send_all(driver: &mut Driver<'_>, calls: impl Iterator<Item = Call>) -> Result<(), Stop> {
@@ -118,47 +82,38 @@ fn send_all(driver: &mut Driver<'_>, calls: impl Iterator<Item = Call>) -> Resul
     Ok(())
 }
 
-fn run_phase(driver: &mut Driver<'_>, phase: Phase) -> Result<[PhaseResult; 2], Stop> {
+/// Repeats `step` for the phase's share of `--warmup`, and then of `--duration`, but at least once for each. A step
+/// gets its number, and returns the time for which both servers have worked or slept.
+pub(super) fn run_phase<E: From<Stop>>(
+    driver: &mut Driver<'_>,
+    phase: Phase,
+    mut step: impl FnMut(&mut Driver<'_>, u32) -> Result<Nanos, E>,
+) -> Result<[PhaseResult; 2], E> {
     let options = &driver.cluster.plan.options;
-    let [warmup, duration] =
-        [options.warmup, options.duration].map(|time| time.0 * phase.percent() / 100);
-    match phase {
-        Phase::ClosedLoop => drop(closed_loop(driver, warmup)?),
-        _ => one_at_a_time(driver, phase, warmup)?,
-    }
-    let [a, b] = take(&mut driver.samples).map(|samples| quantile(&samples, 0.5));
-    let before = sample_processes(driver, phase)?;
-    let per_second = match phase {
-        Phase::ClosedLoop => closed_loop(driver, duration)?,
-        _ => {
-            [open_loop(
-                driver,
-                phase,
-                duration,
-                (a.max(b) as f64 * SPACING) as Nanos,
-            )?; 2]
+    let (mut number, whole) = (0, options.warmup.0 + options.duration.0);
+    let mut repeat_for = |driver: &mut Driver<'_>, time: Nanos| {
+        let work = time * phase.percent() / 100;
+        let time_limit = MAX_PAIR_TIME.0 as f64 * work as f64 / whole as f64;
+        let mut budget = Budget::new(work, time_limit as Nanos);
+        (driver.samples, driver.costs) = Default::default();
+        loop {
+            number += 1;
+            if !budget.spend(step(driver, number - 1)?) {
+                return Ok::<_, E>(sample_processes(driver)?);
+            }
         }
     };
-    let after = sample_processes(driver, phase)?;
-    Ok([0, 1].map(|side| {
-        let mut samples = take(&mut driver.samples[side]);
-        subtract_neighbour(&mut samples);
-        PhaseResult {
-            samples,
-            cpu: after[side].cpu.saturating_sub(before[side].cpu),
-            per_second: per_second[side],
-            memory_bytes: after[side].memory_bytes,
-        }
+    let before = repeat_for(driver, options.warmup.0)?;
+    let after = repeat_for(driver, options.duration.0)?;
+    Ok([0, 1].map(|side| PhaseResult {
+        samples: take(&mut driver.samples[side]),
+        costs: take(&mut driver.costs[side]),
+        cpu: after[side].cpu.saturating_sub(before[side].cpu),
+        memory_bytes: after[side].memory_bytes,
     }))
 }
 
-fn sample_processes(driver: &mut Driver<'_>, phase: Phase) -> Result<[ProcessSample; 2], Stop> {
-    let wait = if phase == Phase::Changes {
-        DEFERRED_WORK_TIME
-    } else {
-        SETTLE_TIME
-    };
-    driver.receive_until(host::now() + wait)?;
+fn sample_processes(driver: &Driver<'_>) -> Result<[ProcessSample; 2], Stop> {
     let sample = |side: usize| {
         ProcessSample::take(driver.servers[side].pid)
             .ok_or_else(|| failure(side, Fault::Closed, "the process has ended"))
@@ -166,86 +121,21 @@ fn sample_processes(driver: &mut Driver<'_>, phase: Phase) -> Result<[ProcessSam
     Ok([sample(0)?, sample(1)?])
 }
 
-/// Yields 0, 1, 2, ... until `duration` has passed. Always yields at least one number.
-pub(super) fn count_for(duration: Nanos) -> impl Iterator<Item = u32> {
-    let end = host::now() + duration;
-    (0..).take_while(move |number| *number == 0 || host::now() < end)
-}
-
-fn one_at_a_time(driver: &mut Driver<'_>, phase: Phase, duration: Nanos) -> Result<(), Stop> {
-    for number in count_for(duration) {
-        let frame = driver.encode(driver.cluster.next_call(phase, number))?;
-        for side in random_order() {
-            driver.send(side, &frame)?;
-            driver.drain()?;
-        }
+/// Sends the same request, or the same burst, to one server after the other.
+fn step(driver: &mut Driver<'_>, phase: Phase, number: u32) -> Result<Nanos, Stop> {
+    if phase == Phase::ChangedLists {
+        partial_lists::change_if_due(driver, number)?;
     }
-    Ok(())
-}
-
-/// Sends at a fixed interval without waiting for responses, to avoid coordinated omission. Returns the
-/// request rate per server.
-fn open_loop(
-    driver: &mut Driver<'_>,
-    phase: Phase,
-    duration: Nanos,
-    interval: Nanos,
-) -> Result<f64, Stop> {
-    let began = host::now();
-    for number in count_for(duration) {
-        if phase == Phase::ChangedLists {
-            partial_lists::change_if_due(driver, number)?;
-        }
-        let call = driver.cluster.next_call(phase, number);
-        // Wait while too many requests are in flight. A simulated broker also waits for its previous
-        // response, because real brokers have only one request in flight.
-        driver.receive_while(|driver| {
-            driver.in_flight() >= MAX_IN_FLIGHT
-                || phase != Phase::Reads && driver.is_waiting(call.peer)
-        })?;
-        let frame = driver.encode(call)?;
-        for side in random_order() {
-            let sent = driver.send_tracking_neighbour(side, &frame)?;
-            driver.receive_until(sent + interval.min(duration / 2))?;
-        }
-    }
-    driver.drain()?;
-    Ok(driver.samples[0].len() as f64 * 1e9 / (host::now() - began) as f64)
-}
-
-/// Saturates one server at a time with a short burst of route reads, alternating between the two servers.
-/// Returns each server's median throughput over its bursts.
-fn closed_loop(driver: &mut Driver<'_>, duration: Nanos) -> Result<[f64; 2], Stop> {
-    let mut rates = [Vec::new(), Vec::new()];
-    for _ in count_for(duration) {
-        for side in random_order() {
-            rates[side].push(slice(driver, side)?);
-        }
-    }
-    Ok(rates.map(median))
-}
-
-fn slice(driver: &mut Driver<'_>, side: usize) -> Result<f64, Stop> {
     let options = &driver.cluster.plan.options;
-    let window = options.clients as usize * options.pipeline as usize;
-    let reads = SLICE_READS.max(2 * window);
-    let (began, first) = (host::now(), driver.samples[side].len());
-    for number in 0..reads {
-        let client = match number.checked_sub(window) {
-            None => number as u32 % options.clients,
-            Some(_) if host::now() > began + MAX_SLICE_TIME => break,
-            Some(answered) => {
-                driver.receive_while(|driver| driver.samples[side].len() <= first + answered)?;
-                driver.samples[side][first + answered].peer - options.brokers
-            }
-        };
-        let frame = driver.encode(
-            driver
-                .cluster
-                .read(client, (first + number) as u32 / options.clients),
-        )?;
-        driver.send(side, &frame)?;
-    }
-    driver.drain()?;
-    Ok((driver.samples[side].len() - first) as f64 * 1e9 / (host::now() - began) as f64)
+    let count = match phase {
+        Phase::Bursts => options.clients * options.pipeline,
+        _ => 1,
+    };
+    let frames = (0..count).map(|index| {
+        let number = number.wrapping_mul(count).wrapping_add(index);
+        driver.encode(driver.cluster.next_call(phase, number))
+    });
+    let frames = frames.collect::<Result<Vec<_>, _>>()?;
+    let sides = random_order().into_iter();
+    sides.map(|side| driver.measure(side, &frames)).sum()
 }

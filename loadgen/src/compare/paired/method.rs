@@ -9,9 +9,9 @@ use crate::options::Options;
 use crate::plan::topology::SYSTEM_TOPICS;
 use crate::units::{SECOND, Time};
 
-/// Upper limit for `--warmup` plus `--duration`. Must stay below the NameServer's broker timeout of 120 s,
+/// Upper limit for `--warmup` plus `--duration`, and for the time that they take on a busy host. Must stay below the NameServer's broker timeout of 120 s,
 /// because the simulated brokers send no heartbeats for most of a measurement.
-const MAX_PAIR_TIME: Time = Time(100 * SECOND);
+pub(super) const MAX_PAIR_TIME: Time = Time(100 * SECOND);
 /// Limit on the total number of connections to the two servers. Avoids running out of ephemeral ports,
 /// because all connections share one source address.
 const MAX_CONNECTIONS: u64 = 40_000;

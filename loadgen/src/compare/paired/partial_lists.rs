@@ -26,37 +26,48 @@ pub(super) fn command_with_setting(options: &Options) -> Option<String> {
 
 #[derive(Default)]
 pub(super) struct PartialLists {
-    /// The report's note if there are no partial lists to measure. The phases are left out from then on.
-    pub(super) absence: Option<String>,
+    /// Whether A and B have answered a poll with a full list.
+    has_sent_full: [bool; 2],
 }
 
 impl PartialLists {
-    /// Brings the table of each poller up to date. Returns whether both servers send partial lists.
-    pub(super) fn prepare(&mut self, driver: &mut Driver<'_>) -> Result<bool, Stop> {
-        if self.absence.is_none() {
-            let note = |why| format!("Not measured: `partial_list.*`, because {why}.");
-            self.absence = poll_once(driver)?.map(note);
+    /// Brings the table of each poller up to date. Returns whether the phase can take place.
+    pub(super) fn prepare(&mut self, driver: &mut Driver<'_>, phase: Phase) -> Result<bool, Stop> {
+        let cluster = driver.cluster;
+        for number in 0..cluster.partial_pollers() {
+            if self.omission(phase, &cluster.plan.options).is_none() {
+                let samples = driver.exchange(cluster.next_call(phase, number))?;
+                for (has_sent_full, sample) in self.has_sent_full.iter_mut().zip(samples) {
+                    *has_sent_full |= sample.list == ListKind::Full;
+                }
+            }
         }
-        Ok(self.absence.is_none())
+        Ok(self.omission(phase, &cluster.plan.options).is_none())
     }
-}
 
-/// Lets each poller poll once. Returns the reason if they get no partial lists.
-fn poll_once(driver: &mut Driver<'_>) -> Result<Option<&'static str>, Stop> {
-    let cluster = driver.cluster;
-    if cluster.partial_pollers() == 0 {
-        return Ok(Some("the cluster has only one broker"));
+    /// The report's note if this phase is left out. A server that has lost its partial lists is still measured.
+    pub(super) fn omission(&self, phase: Phase, options: &Options) -> Option<String> {
+        let (rows, why) = match self.has_sent_full {
+            _ if options.brokers < 2 => ("", "the cluster has only one broker"),
+            [true, true] => (
+                "",
+                "both servers send only full broker lists in this cluster",
+            ),
+            _ if phase != Phase::ChangedLists => return None,
+            [true, false] => (
+                "changed.",
+                "server A sends only full broker lists in this cluster",
+            ),
+            [false, true] => (
+                "changed.",
+                "server B sends only full broker lists in this cluster",
+            ),
+            [false, false] => return None,
+        };
+        Some(format!(
+            "Not measured: `partial_list.{rows}*`, because {why}."
+        ))
     }
-    for number in 0..cluster.partial_pollers() {
-        let samples = driver.exchange(cluster.next_call(Phase::UnchangedLists, number))?;
-        return Ok(Some(match samples.map(|it| it.list == ListKind::Full) {
-            [false, false] => continue,
-            [true, false] => "server A sends only full broker lists in this cluster",
-            [false, true] => "server B sends only full broker lists in this cluster",
-            [true, true] => "both servers send only full broker lists in this cluster",
-        }));
-    }
-    Ok(None)
 }
 
 /// Lets a broker leave or return, if that is due before the poll with this `number`.
@@ -79,7 +90,6 @@ pub(super) fn restore(driver: &mut Driver<'_>) -> Result<(), Stop> {
 
 /// No poll is in flight meanwhile, so each later list must show the change.
 fn leave_or_return(driver: &mut Driver<'_>, broker: u32) -> Result<(), Stop> {
-    driver.drain()?;
     let call = driver.cluster.leave_or_return(broker);
     driver.exchange(call)?;
     driver.forget_expectations();

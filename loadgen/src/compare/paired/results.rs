@@ -10,18 +10,20 @@ use crate::units::round;
 
 /// Converts one server's measurement to the result file format.
 ///
-/// Route reads are measured twice, closed-loop (`ClosedLoop`) and open-loop (`Reads`), but a result file
+/// Route reads are measured twice, in `Bursts` and as single `Reads`, but a result file
 /// holds only one of the two. `reads` selects which phase supplies the route figures and the server's CPU
 /// time. Its broker lists are those of `Lists`. The result has no `seconds`, because they would belong to
 /// different phases.
 pub(super) fn run_result(
     measurement: &Measurement,
+    side: usize,
     reads: Phase,
     mut options: Options,
     machine: Machine,
 ) -> RunResult {
-    let phases = measurement
-        .iter()
+    let results = (measurement.0.iter()).map(|(phase, results)| (phase, &results[side]));
+    let phases = results
+        .clone()
         .filter(|(phase, _)| !phase.has_partial_lists())
         .filter(|(phase, _)| **phase == reads || phase.op() != reads.op());
     let samples = phases.clone().flat_map(|(_, result)| &result.samples);
@@ -41,19 +43,21 @@ pub(super) fn run_result(
         equal: samples.clone().filter(|sample| sample.is_cached).count() as u64,
         ..Findings::default()
     };
-    options.closed = reads == Phase::ClosedLoop;
+    options.closed = reads == Phase::Bursts;
     let mut run = RunResult::new(options, &total, &findings, machine);
     for (phase, result) in phases {
-        run.requests.entry(phase.op()).or_default().answered_per_s = round(result.per_second);
+        run.requests.entry(phase.op()).or_default().answered_per_s = round(result.per_second());
     }
-    let reads = &measurement[&reads];
+    let cpu_us = measurement.values(reads, Statistic::Cpu);
+    let reads = &measurement.0[&reads][side];
     RunResult {
         verdict: Verdict::Ok,
+        paired: true,
         server: Some(ServerUse {
             cpu_s: round(reads.cpu as f64 / 1e9),
-            cpu_per_request_us: Some(round(reads.value(Statistic::Cpu))),
+            cpu_per_request_us: cpu_us.map(|values| round(values[side])),
             memory_bytes: reads.memory_bytes,
-            peak_memory_bytes: measurement.values().map(|result| result.memory_bytes).max(),
+            peak_memory_bytes: results.map(|(_, result)| result.memory_bytes).max(),
         }),
         ..run
     }

@@ -11,6 +11,7 @@ use super::large_broker::{self, LargeBroker};
 use super::load;
 use super::partial_lists::{PartialLists, SETTING, command_with_setting};
 use super::samples::Measurement;
+use super::shared_cpu::{self, HostWatch};
 use crate::compare::paired_metrics::Phase;
 use crate::compare::{SIDE_OPTIONS, Setup, Stop};
 use crate::console;
@@ -35,9 +36,10 @@ const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 #[error("the process of a server is not visible")]
 pub(in crate::compare) struct HiddenProcess;
 
-/// One server of a pair.
-pub(super) struct Measured {
-    pub(super) measurement: Measurement,
+/// One pair, and its servers A and B.
+pub(super) type Measured = (Measurement, [Process; 2]);
+
+pub(super) struct Process {
     pub(super) machine: Machine,
     pub(super) engine: Option<Engine>,
     pub(super) version: Option<String>,
@@ -48,6 +50,8 @@ pub(super) struct Servers<'a> {
     large_broker: LargeBroker,
     partial_lists: PartialLists,
     plan: Plan,
+    /// The CPUs of the servers that loadgen starts. Empty if it chooses them as for a single run.
+    server_cpus: Vec<usize>,
     targets: [Option<Target>; 2],
 }
 
@@ -58,6 +62,7 @@ impl<'a> Servers<'a> {
             large_broker: LargeBroker::default(),
             partial_lists: PartialLists::default(),
             plan: Plan::new(setup.args.options_of(0)),
+            server_cpus: shared_cpu::choose(setup.args),
             targets: [None, None],
         }
     }
@@ -68,10 +73,12 @@ impl<'a> Servers<'a> {
     }
 
     /// Returns the report's note if this phase is left out.
-    pub(super) const fn omission(&self, phase: Phase) -> Option<&String> {
+    pub(super) fn omission(&self, phase: Phase) -> Option<String> {
         match phase {
-            Phase::DuringRegistration => self.large_broker.refusal.as_ref(),
-            _ if phase.has_partial_lists() => self.partial_lists.absence.as_ref(),
+            Phase::DuringRegistration => self.large_broker.refusal.clone(),
+            _ if phase.has_partial_lists() => {
+                self.partial_lists.omission(phase, &self.plan.options)
+            }
             _ => None,
         }
     }
@@ -82,13 +89,13 @@ impl<'a> Servers<'a> {
         let setting = (0..2).any(has_setting).then(|| {
             format!("loadgen has added `{SETTING}`, so that `partial_list.*` measures the lists of a large cluster.")
         });
-        let lists = self.partial_lists.absence.clone().or(setting);
+        let lists = self.omission(Phase::ChangedLists).or(setting);
         lists.into_iter().chain(self.large_broker.refusal.clone())
     }
 
     /// Measures a pair, and repeats it if a pause of the machine has spoiled it. `first` says which server
     /// starts first: 0 for A, 1 for B.
-    pub(super) fn measure(&mut self, first: usize) -> Result<[Measured; 2], Box<dyn Error>> {
+    pub(super) fn measure(&mut self, first: usize) -> Result<Measured, Box<dyn Error>> {
         loop {
             if let Some(measured) = self.measure_once(first)? {
                 return Ok(measured);
@@ -101,22 +108,24 @@ impl<'a> Servers<'a> {
     pub(super) fn measure_once(
         &mut self,
         first: usize,
-    ) -> Result<Option<[Measured; 2]>, Box<dyn Error>> {
+    ) -> Result<Option<Measured>, Box<dyn Error>> {
         let (pauses, refusal) = (Pauses::watch(), self.large_broker.refusal.clone());
         let mut found = [self.find(first)?, self.find(1 - first)?];
         found.rotate_left(first);
         let [(mut target_a, a), (mut target_b, b)] = found;
-        let (endpoints, access, cpu) = ([a, b], &target_a.access, target_a.tool_cpus[0]);
+        let (endpoints, access) = ([a, b], &target_a.access);
         let mut connections = Vec::new();
         let drive = || {
-            host::pin(&[cpu]).map_err(Stop::other)?;
             let cluster = Cluster::new(&self.plan);
-            let mut driver = Driver::new(&cluster, &endpoints, access, &pauses, cpu)?;
+            let mut driver = Driver::new(&cluster, &endpoints, access, &pauses)?;
             load::register(&mut driver)?;
-            let mut measurements = load::measure(&mut driver, &mut self.partial_lists)?;
-            self.large_broker.measure(&mut driver, &mut measurements)?;
+            let host = HostWatch::join_cpu_of(&endpoints)?;
+            shared_cpu::let_servers_finish(true);
+            let mut measurement = load::measure(&mut driver, &mut self.partial_lists)?;
+            shared_cpu::let_servers_finish(false);
+            self.large_broker.measure(&mut driver, &mut measurement)?;
             connections = driver.into_connections();
-            Ok(measurements)
+            Ok((measurement, host.finish()))
         };
         // Generate the load on a new thread, because `drive` pins its thread. The calling thread must stay
         // unpinned: its affinity mask determines the CPUs of the next server processes.
@@ -142,22 +151,19 @@ impl<'a> Servers<'a> {
             self.large_broker.refusal = refusal;
             return Ok(None);
         }
-        let [of_a, of_b] = measured.map_err(|error| self.real_broker().unwrap_or(error))?;
-        let [a, b] = endpoints.map(|server| Machine {
-            tool_cpus: vec![cpu],
-            server_pid: Some(server.pid),
-            server_cpus: server.cpus,
-            ..Machine::default()
-        });
-        let sides = [(of_a, a, start_a), (of_b, b, start_b)];
-        Ok(Some(sides.map(
-            |(measurement, machine, (engine, version))| Measured {
-                measurement,
-                machine,
-                engine,
-                version,
+        let (measurement, machine) =
+            measured.map_err(|error| self.real_broker().unwrap_or(error))?;
+        let [a, b] = endpoints;
+        let processes = [(a, start_a), (b, start_b)].map(|(server, (engine, version))| Process {
+            machine: Machine {
+                server_pid: Some(server.pid),
+                server_cpus: server.cpus,
+                ..machine.clone()
             },
-        )))
+            engine,
+            version,
+        });
+        Ok(Some((measurement, processes)))
     }
 
     /// Returns an error if a real, non-simulated broker has registered with either server. Such a broker
@@ -176,6 +182,8 @@ impl<'a> Servers<'a> {
         let given = self.setup.args.options_of(side);
         let options = &Options {
             server: command_with_setting(&given).unwrap_or_else(|| given.server.clone()),
+            server_cpus: self.server_cpus.clone(),
+            cores: None,
             ..given
         };
         let wait = |target: &Target| wait_until_gone(target.server.addr, &target.access);

@@ -103,6 +103,7 @@ fn text_in_a_comparison_stays_text() {
     let checked = Checked {
         fail_if: "answers.read < 1".to_owned(),
         failed: true,
+        is_undecided: false,
         found: "<i>".to_owned(),
     };
     let html = lead(&ComparisonText {
@@ -111,6 +112,7 @@ fn text_in_a_comparison_stays_text() {
         rows: vec![RowText {
             cells: ["<q>", "1", "1", "1.000", "", ""].map(str::to_owned),
             is_worse: false,
+            is_finding: true,
         }],
         checked: vec![checked],
         ..ComparisonText::default()
