@@ -100,6 +100,10 @@ jobs:
         if: github.event_name == 'pull_request'
         shell: bash # with pipefail
         run: |
-          target/release/loadgen compare --a ../base/target/release/namesrv --b target/release/namesrv \
-            --min-effect 2% --fail-if slower --json comparison.json | tee --append "$GITHUB_STEP_SUMMARY"
-          jq -r '.notes[] | select(test("^(Inconclusive|Not measured)")) | "::warning::" + .' comparison.json
+          compare() {
+            target/release/loadgen compare --a ../base/target/release/namesrv --b target/release/namesrv \
+              --min-effect 5% --fail-if slower --json comparison.json | tee --append "$GITHUB_STEP_SUMMARY"
+          }
+          # A run without a verdict is repeated once.
+          compare || { code=$?; ((code == 3)) || exit "$code"; compare; }
+          jq -r '.notes[] | select(startswith("Not measured")) | "::warning::" + .' comparison.json

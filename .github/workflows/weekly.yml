@@ -64,7 +64,8 @@ jobs:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/compilers
       - run: cargo build --release --locked
-      - run: ".ci/group manual --release --test e2e -- gate::"
+      # The noisy neighbour is a real-time thread.
+      - run: "sudo prlimit --rtprio=1 --pid $$ && .ci/group manual --release --test e2e -- gate::"
 
   sanitizer:
     runs-on: ubuntu-24.04

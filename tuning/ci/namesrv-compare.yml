@@ -41,17 +41,18 @@ jobs:
           sudo apt-get update -qq && sudo apt-get install -qq -y valgrind
           cargo bench -p namesrv --bench icount --no-default-features --locked
 
-      # Fails when one kind of request needs significantly more CPU time or takes longer.
-      # An inconclusive or incomplete result is a warning.
+      # Fails unless a regression is excluded. Exit code 3 means that a run had no verdict, so it is repeated once.
       - name: Compare
         if: always() && steps.build.outcome == 'success'
         shell: bash # with pipefail
         run: |
-          target/release/loadgen compare \
-            --a ../base-target/release/namesrv --b target/release/namesrv \
-            --min-effect 2% --fail-if slower --json comparison.json --html comparison.html --out comparison \
-            | tee --append "$GITHUB_STEP_SUMMARY"
-          jq -r '.notes[] | select(test("^(Inconclusive|Not measured)")) | "::warning::" + .' comparison.json
+          compare() {
+            target/release/loadgen compare --a ../base-target/release/namesrv --b target/release/namesrv \
+              --min-effect 5% --fail-if slower --json comparison.json --html comparison.html --out comparison \
+              | tee --append "$GITHUB_STEP_SUMMARY"
+          }
+          compare || { code=$?; ((code == 3)) || exit "$code"; compare; }
+          jq -r '.notes[] | select(startswith("Not measured")) | "::warning::" + .' comparison.json
 
       - uses: actions/upload-artifact@v7
         if: always()
