@@ -8,9 +8,10 @@ use crate::controller::groups::{Group, REMOVED_GROUPS};
 use crate::controller::{BrokerId, Event, Groups, Request};
 
 use super::super::node::TIMEOUT_MS;
-use super::broker::{Broker, News, Pending};
+use super::broker::{Broker, Pending};
 use super::incidents::COPY_ADDRESS;
 use super::messages::Losses;
+use super::news::News;
 use super::node::{Log, Proposal, SLOW_ROUND_TRIP_MS, SLOW_SYNC_MS, apply};
 use super::partitions::Partitions;
 use super::plants::Plant;

@@ -11,6 +11,7 @@ mod checks;
 mod commit_log;
 mod incidents;
 mod messages;
+mod news;
 mod node;
 mod operator;
 mod partitions;
