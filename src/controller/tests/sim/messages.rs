@@ -33,6 +33,8 @@ pub(super) struct Evidence {
     heartbeats: VecDeque<(u64, i64)>,
     /// When the last heartbeat was read, on the world's clock.
     read_at: u64,
+    /// The same for the first heartbeat on its last connection.
+    connected_at: u64,
     group: &'static str,
     id: BrokerId,
     /// The last reported epoch, and the highest offset that was reported with it.
@@ -56,6 +58,9 @@ impl Evidence {
     pub(super) fn note_heartbeat(&mut self, at: Times, beat: &Heartbeat<'static>, on: Connection) {
         if self.connection == Some(on) && self.is_silent_for(SILENCE_MS, at.node) {
             self.returned_at = Some(at.node);
+        }
+        if self.connection != Some(on) {
+            self.connected_at = at.world;
         }
         if self.shows_kill() {
             self.reconnected_at = Some(at.world);
@@ -197,12 +202,13 @@ impl Choice<'_> {
 
     /// Whether the leader has heard that the winner has lost its tail, and that the other broker had more.
     fn has_shrunk_below(&self, other: &Broker) -> bool {
+        let [of_winner, of_other] = [self.winner, other].map(|it| self.leader.evidence_of(it));
         let end = self.winner.log.end();
-        self.leader.sees_lost_tail(self.winner, self.brokers)
-            && self
-                .leader
-                .evidence_of(other)
-                .has_last_reported_more_than(end)
+        // A later report of a slave could also come from a master that still writes.
+        let is_proven = of_winner.peak.1 > end || of_other.read_at < of_winner.connected_at;
+        is_proven
+            && self.leader.sees_lost_tail(self.winner, self.brokers)
+            && of_other.has_last_reported_more_than(end)
             && end < other.log.end()
     }
 
