@@ -38,6 +38,8 @@ pub(super) struct Broker {
     closes_at_death: bool,
     style: Style,
     counter: i64,
+    /// The timestamp of its data version. It tells a new store from a lost one that had the same counter.
+    store_created_ms: u64,
     rng: Rng,
 }
 
@@ -107,6 +109,7 @@ impl Broker {
             style: [Style::Whole, Style::Whole, Style::Split, Style::OnRequest]
                 [rng.below(4) as usize],
             counter: 0,
+            store_created_ms: 0,
             rng,
         };
         (0..3).for_each(|_| broker.add_topic(born_ms));
@@ -144,7 +147,7 @@ impl Broker {
         (0..hosts.len()).for_each(|index| self.close(index, moment.now_ms, hosts));
         self.changed_ms = moment.now_ms;
         if loses_store {
-            self.counter = 0;
+            (self.counter, self.store_created_ms) = (0, moment.now_ms);
         }
         match self.added_topic().filter(|_| loses_store) {
             Some(at) => drop(self.delete_topic(at, moment, hosts)),
@@ -398,6 +401,7 @@ impl Broker {
     fn version(&self) -> DataVersion {
         DataVersion {
             counter: self.counter,
+            timestamp: self.store_created_ms as i64,
             ..DataVersion::default()
         }
     }

@@ -37,13 +37,14 @@ pub(super) struct Twin {
     confirmed_ms: BTreeMap<String, u64>,
 }
 
-/// Requests after the start that the twin had to ignore. Each has a broker name and a topic.
+/// Events after the start that had another effect on the twin. Each has a broker name and a topic.
 #[derive(Default)]
 struct Exceptions {
     /// `wipeWritePerm` has found restored or copied queues.
     wiped: BTreeSet<(String, String)>,
-    /// A restored or copied master has registered a single topic. Its slave keeps that topic.
-    updated: BTreeSet<(String, String)>,
+    /// A slave keeps the topic. Either a restored or copied master has registered just that one, or the master has
+    /// left while the slave was restored or copied.
+    kept: BTreeSet<(String, String)>,
 }
 
 impl Twin {
@@ -95,7 +96,7 @@ impl Twin {
                 .apply(envelope, now, Phase::Serving, &Pace::default()),
         );
         if let Some(Outcome::Refused(_, Refusal::SingleTopic)) = self.act() {
-            self.exceptions.updated.extend(update);
+            self.exceptions.kept.extend(update);
         }
     }
 
@@ -108,11 +109,24 @@ impl Twin {
         }
     }
 
+    /// The twin drops a group with its last broker, while the process still has a restored or copied one.
+    fn note_lost_groups(&mut self, next: &Snapshot) {
+        let before = &*self.published;
+        for (name, _) in self.confirmed_ms.iter().filter(|(_, ms)| **ms == 0) {
+            if has_members(before, name) && !has_members(next, name) {
+                let topics = topics_of(before).into_iter();
+                let had = topics.filter(|topic| queues_at(before, topic, name).is_some());
+                (self.exceptions.kept).extend(had.map(|topic| (name.clone(), topic)));
+            }
+        }
+    }
+
     pub(super) fn act(&mut self) -> Option<Outcome> {
         let mut last = None;
         while let Some(action) = run_to_end(self.writer.next_action(&Pace::default())) {
             match action {
                 Action::Publish(snapshot) => {
+                    self.note_lost_groups(&snapshot);
                     self.published = snapshot;
                     self.is_due.set(true);
                 }
@@ -207,7 +221,7 @@ impl Twin {
         }
         let key = (name.to_owned(), topic.to_owned());
         let is_excepted = match expected {
-            None => is_in_grace || self.exceptions.updated.contains(&key),
+            None => is_in_grace || self.exceptions.kept.contains(&key),
             Some(queues) => {
                 let perm = queues.perm & !PERM_WRITE;
                 self.exceptions.wiped.contains(&key) && shown == Some(QueueShape { perm, ..queues })
@@ -226,6 +240,11 @@ fn by_name(brokers: &[Broker]) -> BTreeMap<&str, Vec<&Broker>> {
         all.entry(&*broker.name).or_default().push(broker);
     }
     all
+}
+
+fn has_members(tables: &Snapshot, name: &str) -> bool {
+    let members = text(member_group(tables, None, Some(name), JsonFormat::Legacy));
+    !members.contains(r#""brokerAddrs":{}"#)
 }
 
 fn topics_of(tables: &Snapshot) -> Vec<String> {
