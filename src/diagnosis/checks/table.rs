@@ -54,7 +54,7 @@ checks! {
             "Check the broker's host, its network, and its pauses for garbage collection. Stop it if it is frozen, \
              because the routes name it until its timeout.";
         NO_MASTER: Problem, "#brokers/no_master",
-            "A broker name has slaves, but no master.",
+            "A broker name has slaves, but no master. A drained name counts only if its master is missing.",
             "Start the master, or let a slave take over. A controller does that only for brokers that have \
              enableControllerMode=true and its controllerAddr.";
         MASTER_LACKS_TOPICS: Problem, "#topics",
@@ -209,6 +209,9 @@ checks! {
         CERTIFICATE_EXPIRING: Notice, "",
             "A certificate in use expires soon.",
             "Replace the file. The server loads it without a restart.";
+        REPORT_INCOMPLETE: Notice, "",
+            "A server runs only some checks, because it is Java's, or has a full outage record.",
+            "Replace Java's server, or end the outage.";
     }
     /// The checks that only `namesrv status` shows.
     OF_COMMAND {
@@ -219,9 +222,6 @@ checks! {
             "The servers differ in a broker, an application topic, a drain or a KV entry.",
             "`namesrv diff` has the details. Repeat the change on the server that has missed it, or correct the \
              broker's namesrvAddr.";
-        REPORT_INCOMPLETE: Notice, "",
-            "A server runs only some checks, because it is Java's, or has a full outage record.",
-            "Replace Java's server, or end the outage.";
         BROKER_UNREACHABLE: Problem, "",
             "With `--probe`: a client on this host cannot connect to a broker, or reaches another program there.",
             "Set the broker's brokerIP1 to an address that clients can reach, and open its listenPort in the \

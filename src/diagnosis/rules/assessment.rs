@@ -11,6 +11,7 @@ use crate::diagnosis::present::{Present, Scope};
 use crate::diagnosis::record::brokers::AbsentBroker;
 use crate::route::Name;
 use crate::route::read::inventory::Shortfall;
+use crate::route::snapshot::group::Group;
 
 /// The findings, and the facts behind them.
 #[derive(Default)]
@@ -21,6 +22,7 @@ pub(crate) struct Assessment<'a> {
     /// Newest first.
     pub(crate) missing_brokers: Vec<&'a AbsentBroker>,
     pub(crate) stopped_brokers: Vec<&'a AbsentBroker>,
+    pub(crate) masterless: Vec<&'a Group>,
     pub(crate) shortfalls: Vec<Shortfall<'a>>,
     pub(crate) late_brokers: Vec<String>,
     pub(crate) outdated_masters: Vec<String>,

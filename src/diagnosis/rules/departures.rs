@@ -65,6 +65,14 @@ fn is_retiring(present: &Present, broker: &AbsentBroker) -> bool {
     is_gone(present, broker) && present.snapshot.kv.drain_of(&broker.name).is_some()
 }
 
+/// Whether the name may lack its master: it is drained, and the master has not failed. This needs no record of the
+/// stop, so it also holds on a server that has started since then.
+pub(super) fn is_in_maintenance(present: &Present, name: &str) -> bool {
+    let mut absent = present.open.brokers.named(name);
+    present.snapshot.kv.drain_of(name).is_some()
+        && !absent.any(|it| it.id == MASTER_ID && it.is_missing())
+}
+
 /// `brokers` must be sorted by name.
 fn names_of<'a>(brokers: impl Iterator<Item = &'a AbsentBroker>) -> Vec<&'a str> {
     let mut names = Vec::from_iter(brokers.map(|it| &*it.name));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::assessment::Assessment;
+use super::departures::is_in_maintenance;
 use crate::controller::{GroupReport, Health, Trouble};
 use crate::diagnosis::checks::finding::Failing;
 use crate::diagnosis::checks::table as check;
@@ -33,9 +34,11 @@ impl<'a> Assessment<'a> {
         self.check_overdue(present, &brokers);
     }
 
-    fn check_masterless(&mut self, present: &Present, groups: &[(u32, &Group)]) {
+    fn check_masterless(&mut self, present: &Present, groups: &[(u32, &'a Group)]) {
+        let fails = |it: &&Group| !it.has_master() && !is_in_maintenance(present, &it.name);
+        self.masterless = groups.iter().map(|it| it.1).filter(fails).collect();
         let mut by_cluster = BTreeMap::<String, Vec<&str>>::new();
-        for (_, group) in groups.iter().filter(|(_, it)| !it.has_master()) {
+        for group in &self.masterless {
             let names = by_cluster.entry(group.cluster.to_string()).or_default();
             names.push(&group.name);
         }

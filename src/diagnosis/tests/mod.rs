@@ -6,6 +6,7 @@ mod changes;
 mod costs;
 mod file;
 mod limits;
+mod maintenance;
 mod oracle;
 mod outages;
 mod repairs;

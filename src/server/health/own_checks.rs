@@ -1,7 +1,5 @@
 //! The health checks that read the server's own counters: its load, its limits and its files.
 
-use std::sync::atomic::Ordering;
-
 use super::{costly_lists, shedding, usage};
 use crate::diagnosis::checks::finding::Findings;
 use crate::diagnosis::checks::table as check;
@@ -12,8 +10,6 @@ use crate::server::shared::Shared;
 use crate::server::shared::counters::RecentLoad;
 use crate::server::tls::validity;
 
-/// From this share of a limit on, the page warns.
-const NEARLY_FULL: f64 = 0.9;
 /// An event loop is late if its lag exceeds this.
 pub(crate) const LATE_US: u64 = 10_000;
 /// Above this share of late probes, the page says that routes are slow.
@@ -51,12 +47,11 @@ fn check_capacity(shared: &Shared, load: &RecentLoad, findings: &mut Findings) {
         );
         findings.add(check::EVENT_LOOP_LAG, [text]);
     }
-    let connections = shared.load.connections.load(Ordering::Relaxed);
-    let limit = shared.connection_limit();
-    if connections as f64 > limit as f64 * NEARLY_FULL {
+    let connections = usage::connections(shared);
+    if connections.is_near() {
+        let (used, limit) = (connections.used, connections.limit);
         let source = shared.connection_limit_source();
-        let text =
-            format!("{connections} of {limit} possible connections are in use: raise {source}.");
+        let text = format!("{used} of {limit} possible connections are in use: raise {source}.");
         findings.add(check::LIMIT_NEAR, [text]);
     }
     findings.add(check::LIMIT_NEAR, usage::warnings(shared));

@@ -1,16 +1,19 @@
-//! How full the tables and the memory are, for the metrics, the status page and the log.
+//! How full the tables, the memory and the connections are, for the metrics, the status page and the log.
 
 use std::sync::atomic::Ordering;
 
 use crate::server::shared::Shared;
 
-/// From this share of a limit on, the server warns.
+/// From this share of a limit of the tables on, the server warns.
 const NEARLY_FULL: f64 = 0.8;
 
 /// From this share of the memory limit on, the server warns. Load shedding begins only above half of it.
 const NEARLY_HALF: f64 = 0.45;
 
-/// One limit of the tables, or the memory limit.
+/// From this share of the connection limit on, the server warns.
+const NEARLY_ALL: f64 = 0.9;
+
+/// One limit of the tables, the memory limit, or the connection limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Usage {
     pub(crate) limit_name: &'static str,
@@ -38,9 +41,17 @@ pub(crate) fn process(shared: &Shared) -> Option<Usage> {
     })
 }
 
-/// A warning for each limit that is nearly reached.
+pub(crate) fn connections(shared: &Shared) -> Usage {
+    Usage {
+        limit_name: "connections",
+        used: shared.load.connections.load(Ordering::Relaxed),
+        limit: shared.connection_limit(),
+    }
+}
+
+/// A warning for each limit of the tables or the memory that is nearly reached.
 pub(crate) fn warnings(shared: &Shared) -> impl Iterator<Item = String> {
-    let filling = process(shared).filter(|usage| usage.share() >= NEARLY_HALF);
+    let filling = process(shared).filter(Usage::is_near);
     let of_process = filling.map(|usage| {
         format!(
             "The server uses {} MiB of its memory limit of {} MiB. Above half of it, peers that do not \
@@ -76,9 +87,19 @@ impl Usage {
         self.used as f64 / self.limit.max(1) as f64
     }
 
+    /// Whether the usage fails the check `LIMIT_NEAR`.
+    pub(crate) fn is_near(&self) -> bool {
+        let threshold = match self.limit_name {
+            "process" => NEARLY_HALF,
+            "connections" => NEARLY_ALL,
+            _ => NEARLY_FULL,
+        };
+        self.share() >= threshold
+    }
+
     /// A warning for the operator, if the limit is nearly reached.
     pub(crate) fn warning(&self) -> Option<String> {
-        if self.share() < NEARLY_FULL {
+        if !self.is_near() {
             return None;
         }
         let (limit, remedy) = match self.limit_name {

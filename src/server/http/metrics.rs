@@ -13,6 +13,7 @@ use prometheus::proto::{
 };
 use prometheus::{Encoder, TextEncoder};
 
+use crate::collect::CollectTree as _;
 use crate::diagnosis::checks::finding::Findings;
 use crate::diagnosis::checks::table::{OF_SERVERS, TOPIC_LOST, TOPIC_UNWRITABLE};
 use crate::diagnosis::conflicts;
@@ -49,7 +50,7 @@ pub(super) async fn text(shared: SharedRef, present: Present) -> Vec<u8> {
         page.broker_lists(&shared);
         page.connections(&shared);
         page.tables(&shared, &present, &sizes);
-        page.outage(&assessment);
+        page.outage(&present, &assessment, &sizes);
         page.changes(&shared);
         page.queues(&shared);
         page.readiness(&shared);
@@ -152,9 +153,6 @@ impl Page {
         };
         by_cluster(&families::BROKERS, |size| size.brokers);
         by_cluster(&families::BROKER_GROUPS, |size| size.groups);
-        by_cluster(&families::BROKER_GROUPS_WITHOUT_MASTER, |size| {
-            size.without_master
-        });
         by_cluster(&families::TOPICS, |size| size.topics);
         let (topics, ..) = snapshot.counts();
         self.single(&families::ROUTED_TOPICS, topics as f64);
@@ -187,14 +185,28 @@ impl Page {
         self.single(&families::KV_ENTRIES, snapshot.kv.len() as f64);
     }
 
-    fn outage(&mut self, assessment: &Assessment<'_>) {
+    /// Counts the subjects of the failed checks.
+    fn outage(
+        &mut self,
+        present: &Present,
+        assessment: &Assessment<'_>,
+        sizes: &BTreeMap<&str, ClusterSize>,
+    ) {
+        let mut masterless: BTreeMap<_, _> = sizes.keys().map(|it| (*it, 0.0)).collect_tree();
+        for group in &assessment.masterless {
+            *masterless.entry(&*group.cluster).or_default() += 1.0;
+        }
+        self.gauge_by(&families::BROKER_GROUPS_WITHOUT_MASTER, masterless);
         let (missing, mut absent) = (&assessment.missing_brokers, BTreeMap::<&str, f64>::new());
-        for broker in missing.iter().chain(&assessment.stopped_brokers) {
+        let stopped = assessment.stopped_brokers.iter();
+        let undrained = stopped.filter(|it| present.snapshot.kv.drain_of(&it.name).is_none());
+        for broker in missing.iter().chain(undrained) {
             *absent.entry(&broker.cluster).or_default() += 1.0;
         }
         self.gauge_by(&families::ABSENT_BROKERS, absent);
         for (family, count) in [
             (&families::MISSING_BROKERS, missing.len()),
+            (&families::LATE_BROKERS, assessment.late_brokers.len()),
             (&families::LOST_TOPICS, assessment.count(TOPIC_LOST)),
             (
                 &families::UNWRITABLE_TOPICS,
@@ -279,6 +291,12 @@ impl Page {
         self.gauge_by(
             &families::TABLES_USAGE_RATIO,
             usage::all(shared).map(|usage| (usage.limit_name, usage.share())),
+        );
+        let limits = usage::all(shared).chain(usage::process(shared));
+        let limits = limits.chain([usage::connections(shared)]);
+        self.gauge_by(
+            &families::LIMIT_NEAR,
+            limits.map(|usage| (usage.limit_name, usage.is_near().into())),
         );
         self.gauge_by(
             &families::MEMORY_USED_BYTES,

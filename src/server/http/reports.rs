@@ -159,14 +159,7 @@ impl Reporter {
         if has_lists {
             let used = serde_json::to_vec(&report)?.len() + RESERVED_BYTES;
             let free = shared.limits.frame.frame_bytes.saturating_sub(used);
-            add_lists(
-                shared,
-                &present,
-                &assessment,
-                &brokers,
-                free,
-                &mut report.server,
-            );
+            add_lists(shared, &present, &assessment, free, &mut report.server);
         }
         Ok(report)
     }
@@ -192,7 +185,6 @@ fn add_lists(
     shared: &Shared,
     present: &Present,
     assessment: &Assessment<'_>,
-    brokers: &[Broker<'_>],
     free_bytes: usize,
     server: &mut ServerStatus,
 ) {
@@ -223,15 +215,14 @@ fn add_lists(
         .iter()
         .flat_map(|conflict| &conflict.claims)
         .map(|claim| format!("{} ({})", claim.broker_name, claim.addr));
+    let mut masterless = Vec::from_iter(assessment.masterless.iter().map(|it| &it.name));
+    masterless.sort_unstable();
     let mut lists = vec![
         ("missingBrokers", strings(missing)),
         ("stoppedBrokers", strings(&assessment.stopped_brokers)),
         ("brokersLackingTopics", strings(lacking)),
         ("rejectedBrokers", strings(present.rejected.names())),
-        (
-            "withoutMaster",
-            strings(broker_names(brokers, |broker| !broker.group.has_master())),
-        ),
+        ("withoutMaster", strings(masterless)),
         (
             "withoutFailover",
             strings(unhealthy.map(|group| &group.name)),

@@ -69,7 +69,7 @@ families! {
         "Broker names: each stands for a master and its slaves.";
     BROKER_GROUPS_WITHOUT_MASTER: GAUGE,
         "rocketmq_nameserver_broker_groups_without_master", &["cluster"],
-        "Broker names whose master is missing, so that they take no sends.";
+        "Broker names of the check NO_MASTER. They take no sends.";
     TOPICS: GAUGE, "rocketmq_nameserver_topics", &["cluster"],
         "Topics with queues in the cluster.";
     ROUTED_TOPICS: GAUGE, "rocketmq_nameserver_routed_topics", &[],
@@ -89,7 +89,10 @@ families! {
     MISSING_BROKERS: GAUGE, "rocketmq_nameserver_missing_brokers", &[],
         "Brokers that left within a day without unregistering, and have not returned. A drained name without any broker does not count.";
     ABSENT_BROKERS: GAUGE, "rocketmq_nameserver_absent_brokers", &["cluster"],
-        "Brokers of the checks BROKER_MISSING and BROKER_STOPPED. A cluster without any has no series.";
+        "Brokers of the checks BROKER_MISSING and BROKER_STOPPED, except the stopped ones of drained names. A cluster \
+         without any has no series.";
+    LATE_BROKERS: GAUGE, "rocketmq_nameserver_late_brokers", &[],
+        "Brokers of the check BROKER_LATE. They are still in the routes.";
     REJECTED_BROKERS: GAUGE, "rocketmq_nameserver_rejected_brokers", &[],
         "Brokers that the access rules or TLS have rejected within 75 seconds, and not accepted since, or will reject next.";
     LOST_TOPICS: GAUGE, "rocketmq_nameserver_lost_topics", &[],
@@ -127,6 +130,9 @@ families! {
     TABLES_USAGE_RATIO: GAUGE, "rocketmq_nameserver_tables_usage_ratio", &["limit"],
         "Share of each limit of the tables that is in use. At 1, the server refuses anything that would add \
          to the tables.";
+    LIMIT_NEAR: GAUGE, "rocketmq_nameserver_limit_near", &["limit"],
+        "1 for each limit that fails the check LIMIT_NEAR, otherwise 0: connections, process for the memory limit, \
+         and each limit of the tables.";
     MEMORY_USED_BYTES: GAUGE, "rocketmq_nameserver_memory_used_bytes", &["budget"],
         "Memory in use, by budget. large_frames: large requests that are arriving or being \
          parsed. changes: commands that wait for the writer. kept: data that connections keep \
