@@ -107,7 +107,7 @@ impl Cli {
         Ok(inputs.settings(&inputs.read_file()?))
     }
 
-    /// Rejects an extra argument that looks like a mistyped subcommand, settings file or security setting.
+    /// Rejects an extra argument that looks like a subcommand, a settings file or a security setting.
     pub(super) fn check_extra_args(self, program: &mut clap::Command) -> Result<Self, clap::Error> {
         // Detect a subcommand that `-n` has swallowed. In `-n $UNSET switch`, the shell drops the empty
         // variable, so `switch` becomes the value of `-n`.
@@ -115,13 +115,16 @@ impl Cli {
         let swallowed = servers.find_map(|word| Some((word, nested_command(program, word, 0)?)));
         let mut words = self.extra_args.iter().map(String::as_str);
         let mistake = words.find_map(|word| Some((word, self.suggest(word, program)?)));
-        let Some((word, suggestion)) = swallowed.or(mistake) else {
+        let message = if let Some((word, suggestion)) = swallowed.or(mistake) {
+            let word = self.redact(word);
+            format!("unexpected argument {word}; did you mean '{suggestion}'?")
+        } else if let Some(word) = self.extra_args.first().filter(|it| is_plain_word(it)) {
+            // A later word may be the file of a redirection that no shell has interpreted.
+            let word = self.redact(word);
+            format!("{word} is not a command; to start a server, leave it out")
+        } else {
             return Ok(self);
         };
-        let message = format!(
-            "unexpected argument {}; did you mean '{suggestion}'?",
-            self.redact(word)
-        );
         Err(program.error(ErrorKind::UnknownArgument, message))
     }
 
@@ -183,6 +186,11 @@ impl Cli {
             )
         })
     }
+}
+
+/// Whether `word` could be the name of a subcommand.
+pub(super) fn is_plain_word(word: &str) -> bool {
+    !word.is_empty() && word.chars().all(|c| c.is_alphabetic() || "-_".contains(c))
 }
 
 /// The full name of a second-level subcommand, such as `controller switch` for `switch`.

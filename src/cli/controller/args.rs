@@ -5,7 +5,7 @@ use std::env;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 
-use crate::cli::args::Cli;
+use crate::cli::args::{Cli, is_plain_word};
 use crate::cli::context::{Checked, Context};
 use crate::cli::controller::{self, status};
 use crate::cli::help::examples;
@@ -38,7 +38,7 @@ pub(crate) struct ControllerOptions {
 /// Accepts an extra argument unless it looks like a subcommand. Extra arguments are ignored, so a misspelt
 /// subcommand would otherwise start a controller.
 fn extra_arg(word: &str) -> Result<String, &'static str> {
-    match word.chars().all(|c| c.is_alphabetic() || "-_".contains(c)) && !word.is_empty() {
+    match is_plain_word(word) {
         true => Err("the commands are status, health, switch, export and drop-peer"),
         false => Ok(word.to_owned()),
     }

@@ -4,7 +4,7 @@ use std::fs;
 
 use namesrv::settings::properties;
 use testkit::answer::Answer;
-use testkit::harness::{Home, Server};
+use testkit::harness::{Ended, Home, Server};
 use testkit::request::Request;
 use testkit::requests::{get_kv, put_kv, signed, update_settings, value};
 
@@ -128,6 +128,7 @@ fn spare_words_are_ignored_with_a_warning() {
         ("autoCreateTopicEnable=true", "'autoCreateTopicEnable="),
         ("-n 127.0.0.1 9876", "'9876'"),
         ("'&'", "'&'"),
+        ("'>' out '2>&1' '&'", "'out'"),
     ] {
         let server = Server::in_shell(
             home_with(""),
@@ -157,5 +158,21 @@ fn spare_words_that_were_meant_to_do_something_end_with_2() {
             "{}",
             ended.stderr
         );
+    }
+}
+
+#[test]
+fn unknown_command_starts_no_server() {
+    for words in [
+        "history -n 127.0.0.1:1",
+        "-n 127.0.0.1:1 history",
+        "history 1h",
+    ] {
+        let home = Home::new();
+        home.write_settings(&[]);
+        let mut command = home.command_in("exec timeout 10 \"$0\" \"$@\" -c namesrv.properties");
+        let ended = Ended::from(command.args(words.split(' ')).output().unwrap());
+        let is_refused = ended.stderr.contains("'history' is not a command");
+        assert!(ended.code == Some(2) && is_refused, "{words}: {ended:?}");
     }
 }
