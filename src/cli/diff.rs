@@ -425,9 +425,13 @@ fn read_keys(
     Ok(())
 }
 
-pub(super) fn broker_text(broker: &BrokerData) -> String {
+pub(super) fn members_text(broker: &BrokerData) -> String {
     let addrs = broker.addrs.iter().map(|(id, addr)| format!("{id}={addr}"));
-    let mut text = addrs.collect::<Vec<_>>().join(" ");
+    addrs.collect::<Vec<_>>().join(" ")
+}
+
+fn broker_text(broker: &BrokerData) -> String {
+    let mut text = members_text(broker);
     if broker.enable_acting_master {
         text += " acting master allowed";
     }

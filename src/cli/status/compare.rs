@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::server::Server;
-use crate::cli::diff::broker_text;
+use crate::cli::diff::members_text;
 use crate::collect::CollectTree as _;
 use crate::route::read::purpose::Purpose;
 
@@ -47,9 +47,11 @@ pub(super) fn disagreements(servers: &[(&str, &Server)]) -> Disagreements {
     };
     let brokers = union(servers, |server| server.info.brokers.keys());
     for &name in &brokers {
+        // A group has the zone and the acting-master flag of the member that has registered last. Healthy servers
+        // can differ in both, so neither is compared.
         compare(Kind::Broker, name, &|server| {
             let group = server.info.brokers.get(name);
-            Some(group.map(|group| format!("{} in {}", broker_text(group), group.cluster)))
+            Some(group.map(|group| format!("{} in {}", members_text(group), group.cluster)))
         });
         compare(Kind::Queues, name, &|server| {
             let digest = server.application_digests.as_ref()?.get(name)?;

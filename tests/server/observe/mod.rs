@@ -24,3 +24,4 @@ pub(crate) mod site;
 mod subjects;
 mod tables;
 mod why;
+mod zones;
