@@ -146,6 +146,8 @@ fn full_tables_warn_refuse_and_survive_a_restart() {
     };
     // The share of the tables holds 68 brokers. The others have got free memory.
     assert!(brokers > 90, "{brokers}");
+    let near = |limit| site.metric("rocketmq_nameserver_limit_near", &[("limit", limit)]) as u8;
+    assert_eq!(["memory", "topics", "connections"].map(near), [1, 0, 0]);
     assert_matches!(refusal, Remark::Text(text) if text.contains("raise its memory limit"));
     let refusal = peer.ask(&put_kv("n", "k", &"v".repeat(200_000))).remark;
     assert_matches!(refusal, Remark::Text(text) if text.contains("raise its memory limit"));

@@ -1,9 +1,8 @@
 # Alert rules for namesrv. Each says what is wrong and what to do; alerts_test.yml shows when it fires.
 # They need a scrape interval of 15 seconds, and a job of its own for the NameServers of each environment.
 #
-# The health checks of `namesrv status` are the source of each verdict. An alert whose subject has a check is silent
-# while that check passes, and HealthCheckFails reports the problems without an alert of their own. The rules say
-# `unless ... == 0`, so that they also work for a server whose release lacks the check.
+# The health checks of `namesrv status` decide, and a rule only adds a delay. In `GAUGE and CHECK == 1`, the gauge
+# supplies the number for the summary. HealthCheckFails reports the problems without an alert of their own.
 #
 # A server raises one alert for each kind of fault, however many clusters have it. The delay of such an alert counts
 # for each cluster, in a subquery, so that short faults in one cluster after another do not add up.
@@ -14,8 +13,8 @@ groups:
       - alert: NameServerNotReady
         # `up` is 0 for every target that does not respond. Only jobs with NameServers have the other series.
         expr: >-
-          up == 0 and on (job) max_over_time(rocketmq_nameserver_up[1d]) or rocketmq_nameserver_up == 0
-          unless on (instance, job) rocketmq_nameserver_health_check{code="NOT_READY"} == 0
+          up == 0 and on (job) max_over_time(rocketmq_nameserver_up[1d])
+          or max without (code, severity) (rocketmq_nameserver_health_check{code="NOT_READY"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -31,11 +30,14 @@ groups:
           description: "Clients get no route there. Check that namesrvAddr of the brokers names it and that they reach it."
 
       - alert: BrokersMissing
-        # The gauge counts the brokers of BROKER_MISSING and BROKER_STOPPED.
+        # The delay lets a broker restart. An outage that has already fired an alert gets none, so that it does not go
+        # quiet when a silent broker expires, or when the server restarts.
         expr: >-
           sum without (cluster) (rocketmq_nameserver_absent_brokers)
-          and count without (cluster) (count_over_time((rocketmq_nameserver_absent_brokers > 0)[3m:15s]) >= 12)
-        for: 15s
+          and on (instance, job) rocketmq_nameserver_health_check{code=~"BROKER_MISSING|BROKER_STOPPED"} == 1
+          and on (instance, job) (count_over_time((rocketmq_nameserver_absent_brokers > 0)[3m15s:15s]) >= 13
+          or rocketmq_nameserver_health_check{code="BROKER_MISSING"} == 1
+          and on (instance, job) max_over_time(ALERTS{alertname=~"HeartbeatsLate|MastersSilent|BrokersMissing", alertstate="firing"}[3m]))
         labels: { severity: warning }
         annotations:
           summary: >-
@@ -56,9 +58,7 @@ groups:
 
       - alert: BrokersRejected
         # without `for`, because a rejected broker is removed within two minutes
-        expr: >-
-          rocketmq_nameserver_rejected_brokers > 0
-          unless on (instance, job) rocketmq_nameserver_health_check{code="BROKER_REJECTED"} == 0
+        expr: rocketmq_nameserver_rejected_brokers and on (instance, job) rocketmq_nameserver_health_check{code="BROKER_REJECTED"} == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} rejects {{ $value }} brokers"
@@ -68,7 +68,7 @@ groups:
         expr: >-
           sum without (cluster) (rocketmq_nameserver_broker_groups_without_master > 0)
           and count without (cluster) (count_over_time((rocketmq_nameserver_broker_groups_without_master > 0)[1m:15s]) >= 4)
-          unless on (instance, job) rocketmq_nameserver_health_check{code="NO_MASTER"} == 0
+          and on (instance, job) rocketmq_nameserver_health_check{code="NO_MASTER"} == 1
         for: 15s
         labels: { severity: critical }
         annotations:
@@ -80,31 +80,26 @@ groups:
 
       - alert: MastersSilent
         # without `for`, because a silent broker is removed within two minutes
-        expr: >-
-          (rocketmq_nameserver_silent_masters > 0 or rocketmq_nameserver_silent_masters and on (instance, job) rocketmq_nameserver_health_check{code="MASTER_SILENT"} == 1)
-          unless on (instance, job) rocketmq_nameserver_health_check{code="MASTER_SILENT"} == 0
+        expr: max without (code, severity) (rocketmq_nameserver_health_check{code="MASTER_SILENT"}) == 1
         labels: { severity: warning }
         annotations:
           summary: "Some masters do not respond to {{ $labels.instance }}"
           description: "The status page names them. Routes send producers elsewhere if they can. Check the brokers' hosts and their pauses for garbage collection."
 
       - alert: BrokersConflict
-        expr: >-
-          count without (first, second) (rocketmq_nameserver_broker_conflict > 0)
-          unless on (instance, job) max by (instance, job) (rocketmq_nameserver_health_check{code=~"BROKER_CONFLICT|MASTER_DEPOSED"}) == 0
+        # A conflict that only the controller sees, such as a copied store, has no pair.
+        expr: max without (code, severity) (rocketmq_nameserver_health_check{code=~"BROKER_CONFLICT|MASTER_DEPOSED"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: >-
-            Brokers conflict at {{ $labels.instance }}:
-            {{ range $i, $it := printf "rocketmq_nameserver_broker_conflict{instance=%q, job=%q}" $labels.instance $labels.job | query | sortByLabel "first" }}
-            {{- if lt $i 3 }}{{ if $i }}, {{ end }}{{ $it.Labels.first }} with {{ $it.Labels.second }}{{ else if eq $i 3 }} and other pairs{{ end }}{{ end }}
-          description: "Messages can be stranded. namesrv status says whether one is a deposed master that cannot reach the controllers, or needs its own address, name or id."
+            Brokers conflict at {{ $labels.instance }}
+            {{- range $i, $it := printf "rocketmq_nameserver_broker_conflict{instance=%q, job=%q}" $labels.instance $labels.job | query | sortByLabel "first" }}
+            {{- if lt $i 3 }}{{ if $i }},{{ else }}:{{ end }} {{ $it.Labels.first }} with {{ $it.Labels.second }}{{ else if eq $i 3 }} and other pairs{{ end }}{{ end }}
+          description: "Messages can be stranded. namesrv status says whether one is a deposed master that cannot reach the controllers, or needs its own address, name, id or store."
 
       - alert: SwitchInterrupted
-        expr: >-
-          rocketmq_nameserver_expired_switch_leases > 0
-          unless on (instance, job) rocketmq_nameserver_health_check{code="SWITCH_INTERRUPTED"} == 0
+        expr: rocketmq_nameserver_expired_switch_leases and on (instance, job) rocketmq_nameserver_health_check{code="SWITCH_INTERRUPTED"} == 1
         labels: { severity: warning }
         annotations:
           summary: "An interrupted switch has left {{ $value }} broker names drained at {{ $labels.instance }}"
@@ -112,13 +107,11 @@ groups:
 
       - alert: TopicsLost
         # The count can be too low if the server's record of outages is full.
-        expr: >-
-          (rocketmq_nameserver_lost_topics > 0 or rocketmq_nameserver_lost_topics and on (instance, job) rocketmq_nameserver_health_check{code="TOPIC_LOST"} == 1)
-          unless on (instance, job) rocketmq_nameserver_health_check{code="TOPIC_LOST"} == 0
+        expr: rocketmq_nameserver_lost_topics and on (instance, job) rocketmq_nameserver_health_check{code="TOPIC_LOST"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} topics have lost their routes at {{ $labels.instance }}"
+          summary: '{{ or $value "Some" }} topics have lost their routes at {{ $labels.instance }}'
           description: "The status page names them and their brokers. Start the brokers, or delete the topics if nobody needs them."
 
       - alert: BrokersLackTopics
@@ -142,8 +135,8 @@ groups:
         expr: >-
           rocketmq_nameserver_health_check{severity="problem",
           code!~"BROKER_(CONFLICT|LATE|MISSING|REJECTED)|MASTER_(DEPOSED|LACKS_TOPICS|SILENT)|NO_(FAILOVER|MASTER)",
-          code!~"SLAVE_LACKS_TOPICS|SWITCH_INTERRUPTED|TOPIC_(LOST|UNWRITABLE)|CONTROLLER_STORE_OUTDATED",
-          code!~"NOT_READY|OVERLOAD|TABLES_NOT_SAVED|LOG_LINES_DROPPED"} == 1
+          code!~"SLAVE_LACKS_TOPICS|SWITCH_INTERRUPTED|TOPIC_(LOST|UNWRITABLE)|CONTROLLER_(STORE_OUTDATED|UNHEALTHY)",
+          code!~"NOT_READY|OVERLOAD|TABLES_NOT_SAVED|CERTIFICATE_INVALID|LOG_LINES_DROPPED"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -151,10 +144,7 @@ groups:
           description: "namesrv status has the details and the remedy."
 
       - alert: TopicsNoLongerWritable
-        # A topic that is configured to be read-only does not count.
-        expr: >-
-          rocketmq_nameserver_unwritable_topics > 0
-          unless on (instance, job) rocketmq_nameserver_health_check{code="TOPIC_UNWRITABLE"} == 0
+        expr: rocketmq_nameserver_unwritable_topics and on (instance, job) rocketmq_nameserver_health_check{code="TOPIC_UNWRITABLE"} == 1
         for: 3m
         labels: { severity: critical }
         annotations:
@@ -175,39 +165,35 @@ groups:
 
       - alert: HeartbeatsLate
         # without `for`, because the broker is removed 45 seconds later
-        expr: >-
-          (rocketmq_nameserver_oldest_heartbeat_age_seconds > 75 or rocketmq_nameserver_oldest_heartbeat_age_seconds and on (instance, job) rocketmq_nameserver_health_check{code="BROKER_LATE"} == 1)
-          unless on (instance, job) rocketmq_nameserver_health_check{code="BROKER_LATE"} == 0
+        expr: max without (code, severity) (rocketmq_nameserver_health_check{code="BROKER_LATE"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "A broker has been silent for {{ $value | humanizeDuration }}"
-          description: "namesrv status names it. Clients may fail there until it leaves the routes, usually after 120 seconds of silence."
+          summary: >-
+            {{ range printf "rocketmq_nameserver_late_brokers{instance=%q, job=%q}" $labels.instance $labels.job | query }}
+            {{- .Value }}{{ else }}Some{{ end }} brokers are late at {{ $labels.instance }}
+          description: "namesrv status names them. Clients may fail there until they leave the routes, usually after 120 seconds of silence."
 
       - alert: RegistrationsConflict
+        # Skips the delay of BrokersConflict if the server has refused a registration.
         expr: >-
           increase(rocketmq_nameserver_registrations_total{result="conflict"}[10m]) > 0
-          unless on (instance, job) max by (instance, job) (rocketmq_nameserver_health_check{code=~"BROKER_CONFLICT|MASTER_DEPOSED"}) == 0
+          and on (instance, job) rocketmq_nameserver_health_check{code=~"BROKER_CONFLICT|MASTER_DEPOSED"} == 1
         labels: { severity: critical }
         annotations:
           summary: "Two brokers claim the same id at {{ $labels.instance }}"
           description: "The log has both addresses. One of them runs with a copied configuration, or is an old master."
 
       - alert: NameServerOverloaded
-        # The series begins with the first refusals, so they are no increase.
-        expr: >-
-          (sum by (instance) (increase(rocketmq_rpc_latency_milliseconds_count{node_type="nameserver", response_code="system_busy"}[5m])) > 0
-          or sum by (instance) (rocketmq_rpc_latency_milliseconds_count{node_type="nameserver", response_code="system_busy"})
-          unless sum by (instance) (rocketmq_rpc_latency_milliseconds_count{node_type="nameserver", response_code="system_busy"} offset 5m))
-          unless on (instance) rocketmq_nameserver_health_check{code="OVERLOAD"} == 0
+        # The check fails for 15 minutes after a refusal, but for only 30 seconds after a burst that has merely waited.
+        expr: max without (code, severity) (rocketmq_nameserver_health_check{code="OVERLOAD"}) == 1
+        for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} refuses requests"
-          description: "Compare rocketmq_nameserver_memory_used_bytes and rocketmq_nameserver_writer_queue_length with their limits."
+          summary: "{{ $labels.instance }} is overloaded, or has recently refused requests"
+          description: "namesrv status has the details. Compare rocketmq_nameserver_memory_used_bytes and rocketmq_nameserver_writer_queue_length with their limits."
 
       - alert: NameServerShedsLoad
-        expr: >-
-          rocketmq_nameserver_shedding_load == 1
-          unless on (instance, job) rocketmq_nameserver_health_check{code="OVERLOAD"} == 0
+        expr: rocketmq_nameserver_shedding_load == 1 and on (instance, job) rocketmq_nameserver_health_check{code="OVERLOAD"} == 1
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -230,8 +216,8 @@ groups:
       - alert: NameServerNearItsLimits
         # The budgets of buffers have no check, because a burst may fill them for a moment.
         expr: >-
-          rocketmq_nameserver_connections / rocketmq_nameserver_connections_limit > 0.9
-          unless on (instance, job) rocketmq_nameserver_health_check{code="LIMIT_NEAR"} == 0
+          rocketmq_nameserver_connections / rocketmq_nameserver_connections_limit
+          and on (instance, job) rocketmq_nameserver_limit_near{limit="connections"} == 1
           or on (instance, budget) rocketmq_nameserver_memory_used_bytes{budget!~"tables|process"} / rocketmq_nameserver_memory_limit_bytes > 0.9
         for: 1m
         labels: { severity: warning }
@@ -241,8 +227,8 @@ groups:
 
       - alert: NameServerMemoryHalfFull
         expr: >-
-          rocketmq_nameserver_memory_used_bytes{budget="process"} / rocketmq_nameserver_memory_limit_bytes >= 0.45
-          unless on (instance, job) rocketmq_nameserver_health_check{code="LIMIT_NEAR"} == 0
+          rocketmq_nameserver_memory_used_bytes{budget="process"} / rocketmq_nameserver_memory_limit_bytes
+          and on (instance, job) rocketmq_nameserver_limit_near{limit="process"} == 1
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -250,9 +236,7 @@ groups:
           description: "Above half of the limit, requests begin to wait, and peers that do not read and idle clients are closed. Raise the limit; the server needs no restart."
 
       - alert: NameServerTablesNearlyFull
-        expr: >-
-          rocketmq_nameserver_tables_usage_ratio >= 0.8
-          unless on (instance, job) rocketmq_nameserver_health_check{code="LIMIT_NEAR"} == 0
+        expr: rocketmq_nameserver_tables_usage_ratio and rocketmq_nameserver_limit_near == 1
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -260,9 +244,7 @@ groups:
           description: "At 100 % new topics and brokers are refused. Raise the memory limit, or delete topics."
 
       - alert: NameServerCannotSaveTables
-        expr: >-
-          rocketmq_nameserver_tables_saved == 0
-          unless on (instance, job) rocketmq_nameserver_health_check{code="TABLES_NOT_SAVED"} == 0
+        expr: max without (code, severity) (rocketmq_nameserver_health_check{code="TABLES_NOT_SAVED"}) == 1
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -270,29 +252,23 @@ groups:
           description: "After a restart it would serve outdated routes or none. Its status page has the error; check the disk beside kvConfigPath."
 
       - alert: CertificateExpiresSoon
-        expr: >-
-          rocketmq_nameserver_certificate_expiry_timestamp_seconds - time() < 14 * 86400
-          unless rocketmq_nameserver_certificate_renewal_due == 0
-          unless on (instance, job) max by (instance, job) (rocketmq_nameserver_health_check{code=~"CERTIFICATE_EXPIRING|CERTIFICATE_INVALID"}) == 0
+        # The gauge shows which certificates fail CERTIFICATE_EXPIRING, or have expired.
+        expr: rocketmq_nameserver_certificate_renewal_due == 1
         labels: { severity: warning }
         annotations:
           summary: "The certificate {{ $labels.subject }} in {{ $labels.setting }} of {{ $labels.instance }} expires soon, or has expired"
           description: "Replace it. The server loads the file without a restart."
 
       - alert: CertificateReloadFailed
-        expr: >-
-          rocketmq_nameserver_certificate_reload_problems > 0
-          unless on (instance, job) rocketmq_nameserver_health_check{code="CERTIFICATE_INVALID"} == 0
+        expr: max without (code, severity) (rocketmq_nameserver_health_check{code="CERTIFICATE_INVALID"}) == 1
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The new certificate files of {{ $labels.instance }} do not work"
+          summary: "A certificate of {{ $labels.instance }} is invalid, or its new files do not work"
           description: "Correct them before the next restart. namesrv status says what is wrong."
 
       - alert: NameServerDropsLogLines
-        expr: >-
-          increase(rocketmq_nameserver_log_lines_dropped_total[10m]) > 0
-          unless on (instance, job) rocketmq_nameserver_health_check{code="LOG_LINES_DROPPED"} == 0
+        expr: max without (code, severity) (rocketmq_nameserver_health_check{code="LOG_LINES_DROPPED"}) == 1
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} drops log lines, which may include audit lines"
@@ -311,10 +287,10 @@ groups:
           description: "Messages flow, but no master can be replaced and no broker can start. namesrv controller status says why."
 
       - alert: ControllerOutOfTheGroup
+        # Without a leader, ControllerWithoutLeader fires instead.
         expr: >-
-          ((rocketmq_controller_has_leader == 0 or rocketmq_controller_reachable_voters < rocketmq_controller_voters and rocketmq_controller_is_leader == 1)
-          and on (job) rocketmq_controller_is_leader == 1)
-          unless on (instance, job) rocketmq_nameserver_health_check{code="CONTROLLER_UNHEALTHY"} == 0
+          max without (code, severity) (rocketmq_nameserver_health_check{code="CONTROLLER_UNHEALTHY"}) == 1
+          and on (job) rocketmq_controller_is_leader == 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -324,18 +300,18 @@ groups:
       - alert: NoFailoverPossible
         # After each election, the old master needs some time to catch up.
         expr: >-
-          rocketmq_controller_groups{health="no_failover"} > 0 and on (instance, job) rocketmq_controller_is_leader == 1
-          unless on (instance, job) rocketmq_nameserver_health_check{code="NO_FAILOVER"} == 0
+          rocketmq_controller_groups{health="no_failover"} and on (instance, job) rocketmq_controller_is_leader == 1
+          and on (instance, job) rocketmq_nameserver_health_check{code="NO_FAILOVER"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} broker names have no living slave in sync"
+          summary: '{{ or $value "Some" }} broker names have no living slave in sync'
           description: "If their master dies, nobody takes over. The status page of {{ $labels.instance }} names them."
 
       - alert: ControllerStoreNotFound
         expr: >-
-          rocketmq_controller_groups{health="unknown_epoch"} > 0 and on (instance, job) rocketmq_controller_is_leader == 1
-          unless on (instance, job) rocketmq_nameserver_health_check{code="CONTROLLER_STORE_OUTDATED"} == 0
+          rocketmq_controller_groups{health="unknown_epoch"} and on (instance, job) rocketmq_controller_is_leader == 1
+          and on (instance, job) rocketmq_nameserver_health_check{code="CONTROLLER_STORE_OUTDATED"} == 1
         for: 30s
         labels: { severity: critical }
         annotations:

@@ -74,6 +74,7 @@ tests:
   - name: servers and brokers that are missing
     interval: 15s
     input_series:
+      - { series: 'rocketmq_nameserver_health_check{instance="a", job="n", code="BROKER_MISSING"}', values: 0x40 1x40 }
       - series: up{instance="a", job="n"}
         values: 1x80
       - series: up{instance="b", job="n"}
@@ -130,6 +131,11 @@ tests:
   - name: the loss of a rack raises one alert for each server and kind of fault, with the labels of its target
     interval: 1m
     input_series:
+      - { series: 'rocketmq_nameserver_health_check{instance="a", job="n", code="BROKER_MISSING"}', values: 0 1x9 }
+      - { series: 'rocketmq_nameserver_health_check{instance="b", job="n", code="BROKER_MISSING"}', values: 0 1x9 }
+      - { series: 'rocketmq_nameserver_health_check{instance="a", job="n", code="NO_MASTER"}', values: 0 1x9 }
+      - { series: 'rocketmq_nameserver_health_check{instance="b", job="n", code="NO_MASTER"}', values: 0 1x9 }
+      - { series: 'rocketmq_nameserver_health_check{instance="a", job="n", code="TOPIC_UNWRITABLE"}', values: 0 1x9 }
       - { series: 'rocketmq_nameserver_absent_brokers{instance="a", job="n", team="mq", cluster="c1"}', values: _ 3x9 }
       - { series: 'rocketmq_nameserver_broker_groups_without_master{instance="a", job="n", team="mq", cluster="c1"}', values: 0 2x9 }
       - { series: 'rocketmq_nameserver_absent_brokers{instance="a", job="n", team="mq", cluster="c2"}', values: _ 3x9 }
@@ -180,6 +186,8 @@ tests:
   - name: short faults in one cluster after another do not add up
     interval: 15s
     input_series:
+      - { series: 'rocketmq_nameserver_health_check{instance="a", job="n", code="BROKER_MISSING"}', values: 1x18 0x5 }
+      - { series: 'rocketmq_nameserver_health_check{instance="a", job="n", code="NO_MASTER"}', values: 1x5 0x18 }
       - { series: 'rocketmq_nameserver_absent_brokers{instance="a", job="n", cluster="c1"}', values: 1x9 stale }
       - { series: 'rocketmq_nameserver_absent_brokers{instance="a", job="n", cluster="c2"}', values: _x9 1x9 stale }
       - { series: 'rocketmq_nameserver_broker_groups_without_master{instance="a", job="n", cluster="c1"}', values: 1x2 0x20 }
@@ -197,15 +205,14 @@ tests:
   - name: everything else
     interval: 15s
     input_series:
+      - { series: 'rocketmq_nameserver_health_check{instance="a", job="n", code="NO_MASTER"}', values: 1x80 }
+      - { series: 'rocketmq_nameserver_health_check{instance="a", job="n", code="BROKER_LATE"}', values: 0x59 1x2 0x17 }
+      - { series: 'rocketmq_nameserver_health_check{instance="a", job="n", code="BROKER_CONFLICT"}', values: 0x59 1x20 }
+      - { series: 'rocketmq_nameserver_health_check{instance="a", job="n", code="OVERLOAD"}', values: 0x55 1x24 }
       - series: rocketmq_nameserver_broker_groups_without_master{instance="a", job="n", cluster="c"}
         values: 1x80
-      # a broker becomes silent, and is removed after 120 seconds
-      - series: rocketmq_nameserver_oldest_heartbeat_age_seconds{instance="a", job="n"}
-        values: 30x56 45+15x5 30x17
       - series: rocketmq_nameserver_registrations_total{instance="a", job="n", result="conflict"}
         values: 0+1x80
-      - series: rocketmq_rpc_latency_milliseconds_count{instance="a", job="n", node_type="nameserver", response_code="system_busy"}
-        values: _x57 300x22
       - series: rocketmq_rpc_latency_microseconds_bucket{instance="a", job="n", request_code="get_routeinfo_by_topic", le="10000"}
         values: 0x80
       - series: rocketmq_rpc_latency_microseconds_bucket{instance="a", job="n", request_code="get_routeinfo_by_topic", le="100000"}
@@ -285,6 +292,8 @@ tests:
   - name: only a lasting shortage fires, and names its resource
     interval: 15s
     input_series:
+      - { series: 'rocketmq_nameserver_health_check{instance="a", code="OVERLOAD"}', values: 1x20 }
+      - { series: 'rocketmq_nameserver_health_check{instance="burst", code="OVERLOAD"}', values: 0x5 1 1 1 0x10 }
       - series: rocketmq_nameserver_shedding_load{instance="a", resource="cpu"}
         values: 1x20
       - series: rocketmq_nameserver_shedding_load{instance="a", resource="memory"}
@@ -293,45 +302,43 @@ tests:
       - expr: count by (alertname, resource) (ALERTS{alertstate="firing"})
         eval_time: 2m
         exp_samples:
+          - { labels: '{alertname="NameServerOverloaded"}', value: 1 }
           - { labels: '{alertname="NameServerShedsLoad", resource="cpu"}', value: 1 }
 
-  - name: the memory fires before half of its limit is used
+  - name: each kind of limit has its alert, and the server says which limit is near
     interval: 15s
     input_series:
-      - series: rocketmq_nameserver_memory_used_bytes{instance="a", budget="process"}
-        values: 45x20
-      - series: rocketmq_nameserver_memory_limit_bytes{instance="a", budget="process"}
-        values: 100x20
-      - series: rocketmq_nameserver_memory_used_bytes{instance="b", budget="process"}
-        values: 44x20
-      - series: rocketmq_nameserver_memory_limit_bytes{instance="b", budget="process"}
-        values: 100x20
+      - { series: 'rocketmq_nameserver_tables_usage_ratio{instance="a", limit="topics"}', values: 0.8x20 }
+      - { series: 'rocketmq_nameserver_limit_near{instance="a", limit="topics"}', values: 1x20 }
+      - { series: 'rocketmq_nameserver_tables_usage_ratio{instance="a", limit="memory"}', values: 0.99x20 }
+      - { series: 'rocketmq_nameserver_limit_near{instance="a", limit="memory"}', values: 0x20 }
+      - { series: 'rocketmq_nameserver_memory_used_bytes{instance="b", budget="process"}', values: 45x20 }
+      - { series: 'rocketmq_nameserver_memory_limit_bytes{instance="b", budget="process"}', values: 100x20 }
+      - { series: 'rocketmq_nameserver_limit_near{instance="b", limit="process"}', values: 1x20 }
+      - { series: 'rocketmq_nameserver_connections{instance="b"}', values: 99x20 }
+      - { series: 'rocketmq_nameserver_connections_limit{instance="b"}', values: 100x20 }
+      - { series: 'rocketmq_nameserver_limit_near{instance="b", limit="connections"}', values: 0x20 }
+      - { series: 'rocketmq_nameserver_memory_used_bytes{instance="c", budget="process"}', values: 99x20 }
+      - { series: 'rocketmq_nameserver_memory_limit_bytes{instance="c", budget="process"}', values: 100x20 }
+      - { series: 'rocketmq_nameserver_limit_near{instance="c", limit="process"}', values: 0x20 }
+      - { series: 'rocketmq_nameserver_connections{instance="c"}', values: 90x20 }
+      - { series: 'rocketmq_nameserver_connections_limit{instance="c"}', values: 100x20 }
+      - { series: 'rocketmq_nameserver_limit_near{instance="c", limit="connections"}', values: 1x20 }
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 2m
         exp_samples:
-          - { labels: '{alertname="NameServerMemoryHalfFull", instance="a"}', value: 1 }
-
-  - name: tables fire from 80 %
-    interval: 15s
-    input_series:
-      - series: rocketmq_nameserver_tables_usage_ratio{instance="a", limit="memory"}
-        values: 0.8x20
-      - series: rocketmq_nameserver_tables_usage_ratio{instance="b", limit="memory"}
-        values: 0.79x20
-    promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
-        eval_time: 5m
-        exp_samples:
           - { labels: '{alertname="NameServerTablesNearlyFull", instance="a"}', value: 1 }
+          - { labels: '{alertname="NameServerMemoryHalfFull", instance="b"}', value: 1 }
+          - { labels: '{alertname="NameServerNearItsLimits", instance="c"}', value: 1 }
 
   - name: saving fails for more than a minute
     interval: 15s
     input_series:
-      - series: rocketmq_nameserver_tables_saved{instance="a"}
-        values: 1x4 0x20
-      - series: rocketmq_nameserver_tables_saved{instance="b"}
-        values: 1x18 0 1x5
+      - series: rocketmq_nameserver_health_check{instance="a", code="TABLES_NOT_SAVED"}
+        values: 0x4 1x20
+      - series: rocketmq_nameserver_health_check{instance="b", code="TABLES_NOT_SAVED"}
+        values: 0x18 1 0x5
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 5m
@@ -341,6 +348,9 @@ tests:
   - name: lost topics fire, and unwritable ones however old they are
     interval: 15s
     input_series:
+      - { series: 'rocketmq_nameserver_health_check{instance="a", code="TOPIC_LOST"}', values: 0x4 1x20 }
+      - { series: 'rocketmq_nameserver_health_check{instance="a", code="TOPIC_UNWRITABLE"}', values: 1x24 }
+      - { series: 'rocketmq_nameserver_health_check{instance="b", code="TOPIC_UNWRITABLE"}', values: 1x24 }
       - series: rocketmq_nameserver_lost_topics{instance="a"}
         values: 0x4 3x20
       - series: rocketmq_nameserver_lost_topics{instance="b"}
@@ -360,6 +370,9 @@ tests:
   - name: conflicts are one alert, which names their brokers
     interval: 15s
     input_series:
+      - { series: 'rocketmq_nameserver_health_check{instance="a", code="BROKER_CONFLICT"}', values: 1x8 }
+      - { series: 'rocketmq_nameserver_health_check{instance="a", code="MASTER_DEPOSED"}', values: 1x8 }
+      - { series: 'rocketmq_nameserver_health_check{instance="copied-store", code="BROKER_CONFLICT"}', values: 1x8 }
       - series: rocketmq_nameserver_broker_conflict{instance="a",first="x",second="y"}
         values: 1x8
       - series: rocketmq_nameserver_broker_conflict{instance="a",first="v",second="w"}
@@ -371,7 +384,9 @@ tests:
           - exp_labels: { severity: critical, instance: a }
             exp_annotations:
               summary: "Brokers conflict at a: v with w, x with y"
-              description: Messages can be stranded. namesrv status says whether one is a deposed master that cannot reach the controllers, or needs its own address, name or id.
+              description: &conflict Messages can be stranded. namesrv status says whether one is a deposed master that cannot reach the controllers, or needs its own address, name, id or store.
+          - exp_labels: { severity: critical, instance: copied-store }
+            exp_annotations: { summary: Brokers conflict at copied-store, description: *conflict }
 
   - name: a slave without its topics fires only if it can take over
     interval: 15s
@@ -401,6 +416,7 @@ tests:
   - name: an expired lease fires at once
     interval: 15s
     input_series:
+      - { series: 'rocketmq_nameserver_health_check{instance="a", code="SWITCH_INTERRUPTED"}', values: 0x3 1x4 }
       - series: rocketmq_nameserver_expired_switch_leases{instance="a"}
         values: 0x3 1x4
       - series: rocketmq_nameserver_expired_switch_leases{instance="b"}
@@ -414,28 +430,15 @@ tests:
   - name: a silent master fires at once
     interval: 15s
     input_series:
-      - series: rocketmq_nameserver_silent_masters{instance="a"}
+      - series: rocketmq_nameserver_health_check{instance="a", code="MASTER_SILENT"}
         values: 0x3 1x4
-      - series: rocketmq_nameserver_silent_masters{instance="b"}
+      - series: rocketmq_nameserver_health_check{instance="b", code="MASTER_SILENT"}
         values: 0x8
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 1m
         exp_samples:
           - { labels: '{alertname="MastersSilent", instance="a"}', value: 1 }
-
-  - name: only new losses of log lines fire
-    interval: 15s
-    input_series:
-      - series: rocketmq_nameserver_log_lines_dropped_total{instance="a"}
-        values: 0x10 788x10
-      - series: rocketmq_nameserver_log_lines_dropped_total{instance="b"}
-        values: 5x21
-    promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
-        eval_time: 5m
-        exp_samples:
-          - { labels: '{alertname="NameServerDropsLogLines", instance="a"}', value: 1 }
 
   - name: controllers have no leader, or have all gone, but a new election does not fire
     interval: 15s
@@ -462,24 +465,12 @@ tests:
   - name: a controller is down, or waits, while another one leads
     interval: 15s
     input_series:
-      - series: rocketmq_controller_is_leader{instance="a", job="down"}
-        values: 1x30
-      - series: rocketmq_controller_voters{instance="a", job="down"}
-        values: 3x30
-      - series: rocketmq_controller_reachable_voters{instance="a", job="down"}
-        values: 2x30
-      - series: rocketmq_controller_is_leader{instance="b", job="waits"}
-        values: 1x30
-      - series: rocketmq_controller_has_leader{instance="c", job="waits"}
-        values: 0x30
-      - series: rocketmq_controller_is_leader{instance="d", job="well"}
-        values: 1x30
-      - series: rocketmq_controller_has_leader{instance="d", job="well"}
-        values: 1x30
-      - series: rocketmq_controller_voters{instance="d", job="well"}
-        values: 3x30
-      - series: rocketmq_controller_reachable_voters{instance="d", job="well"}
-        values: 3x30
+      - { series: 'rocketmq_controller_is_leader{instance="a", job="down"}', values: 1x30 }
+      - { series: 'rocketmq_nameserver_health_check{instance="a", job="down", code="CONTROLLER_UNHEALTHY"}', values: 1x30 }
+      - { series: 'rocketmq_controller_is_leader{instance="b", job="waits"}', values: 1x30 }
+      - { series: 'rocketmq_nameserver_health_check{instance="c", job="waits", code="CONTROLLER_UNHEALTHY"}', values: 1x30 }
+      - { series: 'rocketmq_controller_is_leader{instance="d", job="restart"}', values: 1x30 }
+      - { series: 'rocketmq_nameserver_health_check{instance="d", job="restart", code="CONTROLLER_UNHEALTHY"}', values: 0x20 1x10 }
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 7m
@@ -490,6 +481,11 @@ tests:
   - name: only the leader judges groups, and a slave may catch up
     interval: 15s
     input_series:
+      - { series: 'rocketmq_nameserver_health_check{instance="a", job="lagging", code="NO_FAILOVER"}', values: 1x30 }
+      - { series: 'rocketmq_nameserver_health_check{instance="b", job="empty", code="CONTROLLER_STORE_OUTDATED"}', values: 0x20 1x10 }
+      - { series: 'rocketmq_nameserver_health_check{instance="c", job="well", code="NO_FAILOVER"}', values: 0x20 1x10 }
+      - { series: 'rocketmq_nameserver_health_check{instance="d", job="well", code="NO_FAILOVER"}', values: 1x30 }
+      - { series: 'rocketmq_nameserver_health_check{instance="d", job="well", code="CONTROLLER_STORE_OUTDATED"}', values: 1x30 }
       - series: rocketmq_controller_is_leader{instance="a", job="lagging"}
         values: 1x30
       - series: rocketmq_controller_groups{instance="a", job="lagging", health="no_failover"}
@@ -520,38 +516,31 @@ tests:
   - name: a rejected broker fires at once, and certificates before they lock anybody out
     interval: 15s
     input_series:
+      - { series: 'rocketmq_nameserver_health_check{instance="a", code="BROKER_REJECTED"}', values: 0x7 1 }
       - series: rocketmq_nameserver_rejected_brokers{instance="a"}
         values: 0x7 1
       - series: rocketmq_nameserver_rejected_brokers{instance="b"}
         values: 0x8
-      - series: rocketmq_nameserver_certificate_expiry_timestamp_seconds{instance="a"}
-        values: 1200000x8
-      - series: rocketmq_nameserver_certificate_expiry_timestamp_seconds{instance="b"}
-        values: 1300000x8
-      - series: rocketmq_nameserver_certificate_expiry_timestamp_seconds{instance="renewed"}
-        values: 86400x8
       - series: rocketmq_nameserver_certificate_renewal_due{instance="renewed"}
         values: 0x8
-      - series: rocketmq_nameserver_certificate_expiry_timestamp_seconds{instance="overdue"}
-        values: 3600x8
       - series: rocketmq_nameserver_certificate_renewal_due{instance="overdue"}
         values: 1x8
-      - series: rocketmq_nameserver_certificate_reload_problems{instance="a"}
+      - series: rocketmq_nameserver_health_check{instance="a", code="CERTIFICATE_INVALID"}
         values: 1x8
-      - series: rocketmq_nameserver_certificate_reload_problems{instance="b"}
+      - series: rocketmq_nameserver_health_check{instance="b", code="CERTIFICATE_INVALID"}
         values: 0x7 1
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 2m
         exp_samples:
           - { labels: '{alertname="BrokersRejected", instance="a"}', value: 1 }
-          - { labels: '{alertname="CertificateExpiresSoon", instance="a"}', value: 1 }
           - { labels: '{alertname="CertificateExpiresSoon", instance="overdue"}', value: 1 }
           - { labels: '{alertname="CertificateReloadFailed", instance="a"}', value: 1 }
 
   - name: BrokersMissing lasts while a broker is absent, and ends when it is forgotten
     interval: 1m
     input_series:
+      - { series: 'rocketmq_nameserver_health_check{instance="b", job="other", code="BROKER_MISSING"}', values: 0 1x5 0x80 }
       - series: rocketmq_nameserver_up{instance="a", job="n"}
         values: 1x90
       - series: rocketmq_nameserver_health_check{instance="a", job="n", code="BROKER_STOPPED", severity="notice"}
@@ -576,3 +565,21 @@ tests:
         eval_time: 80m
         exp_samples:
           - { labels: '{alertname="BrokersMissing", instance="a"}', value: 1 }
+
+  - name: BrokersMissing has no delay after another alert or a restart of the server, unless the broker is stopped in order
+    interval: 15s
+    input_series:
+      - { series: 'rocketmq_nameserver_health_check{instance="killed", code="MASTER_SILENT"}', values: 0x17 1 1 0 }
+      - { series: 'rocketmq_nameserver_health_check{instance="killed", code="BROKER_MISSING"}', values: 0x19 1 }
+      - { series: 'rocketmq_nameserver_absent_brokers{instance="killed", cluster="c"}', values: _x20 1 }
+      - { series: 'rocketmq_nameserver_health_check{instance="stopped", code="MASTER_SILENT"}', values: 0x17 1 1 0 }
+      - { series: 'rocketmq_nameserver_health_check{instance="stopped", code="BROKER_STOPPED"}', values: 0x19 1 }
+      - { series: 'rocketmq_nameserver_absent_brokers{instance="stopped", cluster="c"}', values: _x20 1 }
+      - { series: 'rocketmq_nameserver_health_check{instance="restarted", code="BROKER_MISSING"}', values: 1x16 stale _ _ 1 }
+      - { series: 'rocketmq_nameserver_absent_brokers{instance="restarted", cluster="c"}', values: 1x16 stale _ _ 1 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="BrokersMissing", instance="killed"}', value: 1 }
+          - { labels: '{alertname="BrokersMissing", instance="restarted"}', value: 1 }

@@ -1,5 +1,6 @@
 //! What an operator sees of a running server: health, metrics, tables, log.
 
+mod alerts;
 mod broker_lists;
 pub(crate) mod browser;
 mod clients;

@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::observe::site::{Site, escaped, get, try_get};
 use testkit::harness::{Home, TEST_TIMEOUT, wait_until};
@@ -47,129 +47,6 @@ fn promtool(args: &[&str], input: &str) -> String {
 fn alerts_fire_when_they_should() {
     assert_eq!(promtool(&["check", "rules", "alerts.yml"], ""), "");
     assert_eq!(promtool(&["test", "rules", "alerts_test.yml"], ""), "");
-}
-
-/// The series that accompany a failed check, without the prefix `rocketmq_`, and with their values. A count of 0 shows
-/// that the check alone must fire the alert.
-const SYMPTOMS: [(&str, &str, &str); 22] = [
-    ("BROKER_REJECTED", "nameserver_rejected_brokers", "1"),
-    ("BROKER_MISSING", "nameserver_absent_brokers", "1"),
-    (
-        "BROKER_LATE",
-        "nameserver_oldest_heartbeat_age_seconds",
-        "7",
-    ),
-    ("NO_MASTER", "nameserver_broker_groups_without_master", "1"),
-    ("TOPIC_LOST", "nameserver_lost_topics", "0"),
-    ("TOPIC_UNWRITABLE", "nameserver_unwritable_topics", "1"),
-    ("MASTER_SILENT", "nameserver_silent_masters", "0"),
-    ("MASTER_DEPOSED", "nameserver_broker_conflict", "1"),
-    ("BROKER_CONFLICT", "nameserver_broker_conflict", "1"),
-    (
-        "BROKER_CONFLICT",
-        "nameserver_registrations_total result=\"conflict\"",
-        "0+1",
-    ),
-    (
-        "SWITCH_INTERRUPTED",
-        "nameserver_expired_switch_leases",
-        "1",
-    ),
-    (
-        "NO_FAILOVER",
-        "controller_groups health=\"no_failover\"",
-        "1",
-    ),
-    (
-        "CONTROLLER_STORE_OUTDATED",
-        "controller_groups health=\"unknown_epoch\"",
-        "1",
-    ),
-    ("CONTROLLER_UNHEALTHY", "controller_has_leader", "0"),
-    ("NOT_READY", "nameserver_up", "0"),
-    ("OVERLOAD", "nameserver_shedding_load", "1"),
-    (
-        "OVERLOAD",
-        "rpc_latency_milliseconds_count node_type=\"nameserver\", response_code=\"system_busy\"",
-        "0+1",
-    ),
-    ("LIMIT_NEAR", "nameserver_tables_usage_ratio", "0.9"),
-    ("TABLES_NOT_SAVED", "nameserver_tables_saved", "0"),
-    (
-        "CERTIFICATE_INVALID",
-        "nameserver_certificate_reload_problems",
-        "1",
-    ),
-    (
-        "CERTIFICATE_INVALID",
-        "nameserver_certificate_expiry_timestamp_seconds",
-        "1",
-    ),
-    (
-        "LOG_LINES_DROPPED",
-        "nameserver_log_lines_dropped_total",
-        "0+1",
-    ),
-];
-
-/// Each problem of the real server fails at an instance of its own. Its twin has the same symptoms, but passes all checks.
-#[test]
-#[ignore = "tools: Prometheus"]
-fn every_problem_reaches_an_alert_and_no_alert_contradicts_its_check() {
-    let metrics = Site::start().get("/metrics").1;
-    let checks = metrics
-        .lines()
-        .filter(|line| line.contains("_health_check{"));
-    let checks = Vec::from_iter(checks.map(|line| {
-        let parts = Vec::from_iter(line.split('"'));
-        (parts[1], parts[3])
-    }));
-    let (mut series, mut expected) = (Vec::new(), Vec::new());
-    for (problem, _) in checks.iter().filter(|(_, severity)| *severity == "problem") {
-        expected.push(json!({"labels": format!("{{instance=\"{problem}\"}}"), "value": 1}));
-        for (instance, has_failed) in [
-            (problem.to_string(), true),
-            (format!("twin of {problem}"), false),
-        ] {
-            let mut add = |name: &str, values: &str| {
-                let (name, labels) = name.split_once(' ').unwrap_or((name, ""));
-                let name = format!(
-                    "rocketmq_{name}{{instance=\"{instance}\", job=\"{instance}\", {labels}}}"
-                );
-                series.push(json!({"series": name, "values": format!("{values}x8")}));
-            };
-            add("nameserver_brokers", "1");
-            add("controller_is_leader", "1");
-            for (code, severity) in &checks {
-                let name =
-                    format!("nameserver_health_check code=\"{code}\", severity=\"{severity}\"");
-                add(
-                    &name,
-                    if has_failed && code == problem {
-                        "1"
-                    } else {
-                        "0"
-                    },
-                );
-            }
-            // The gauge of absent brokers is made of the checks' own lists.
-            for (_, name, values) in SYMPTOMS
-                .iter()
-                .filter(|it| it.0 == *problem && (has_failed || it.0 != "BROKER_MISSING"))
-            {
-                add(name, values);
-            }
-        }
-    }
-    assert!(expected.len() > SYMPTOMS.len());
-    let query = json!({
-        "expr": "group by (instance) (ALERTS{alertstate=\"firing\"})", "eval_time": "7m", "exp_samples": expected,
-    });
-    assert_promtool_passes(&json!({
-        "rule_files": [tuning("prometheus/alerts.yml")],
-        "evaluation_interval": "15s",
-        "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [query]}],
-    }));
 }
 
 /// `file` is the content of a file for `promtool test rules`.
