@@ -4,10 +4,12 @@ use std::fs;
 
 use serde_json::Value;
 
+use super::cluster::{registration, send};
 use super::prometheus::{Prometheus, tuning};
 use super::site::Site;
 #[cfg(feature = "controller")]
 use crate::controller::{Member, Node, form_pair};
+use crate::recovery::ready_site;
 use testkit::harness::{Home, TEST_TIMEOUT, wait_until};
 use testkit::process::poll;
 use testkit::requests::{BROKER, route};
@@ -27,6 +29,7 @@ pub(super) fn queries_for(panel: &Value, job: &str, instance: &str) -> Vec<Strin
     let query = |target: &Value| {
         let query = target["expr"].as_str().unwrap();
         let query = query.replace("$job", job).replace("$instance", instance);
+        let query = query.replace("$__range", "1h");
         query.replace("$__rate_interval", "1m")
     };
     Vec::from_iter(panel["targets"].as_array().unwrap().iter().map(query))
@@ -74,7 +77,7 @@ fn dashboard_follows_the_loss_of_all_brokers_and_of_the_server() {
     let mut without_data = Vec::from_iter(panels.iter().flat_map(queries));
     assert!(without_data.len() > 15);
     // These are empty while all is well.
-    let of_faults = ["success|", "brokers_removed", "absent_brokers"];
+    let of_faults = ["success|", "brokers_removed", "absent_brokers", "@ end()"];
     without_data.retain(|query| of_faults.iter().all(|part| !query.contains(part)));
     without_data.push(r#"rate(process_cpu_seconds_total{job="other"}[1m])"#.to_owned());
     // Rates need two samples and some requests between them.
@@ -88,8 +91,8 @@ fn dashboard_follows_the_loss_of_all_brokers_and_of_the_server() {
         let has_other_job = samples.iter().any(|it| it["metric"]["job"] == "other");
         assert!(!has_other_job, "{query}");
     }
-    // The server is ready only after 30 s, so that tile depends on the machine's speed.
-    let (ready, others) = panels.split_at(1);
+    // The server is ready only after 30 s, so the first two tiles depend on the machine's speed.
+    let (ready, others) = panels.split_at(2);
     let healthy = [
         "Brokers",
         "Missing brokers",
@@ -113,6 +116,31 @@ fn dashboard_follows_the_loss_of_all_brokers_and_of_the_server() {
     });
     expect_green_tiles(&panels, &prometheus, &[]);
     assert_eq!(colour(&ready[0], &prometheus), "red");
+}
+
+#[test]
+#[ignore = "tools: Prometheus"]
+fn dashboard_shows_a_master_that_returns_with_an_empty_disk() {
+    let (site, home, panels) = (ready_site(&[]), Home::new(), panels("nameserver.json"));
+    let titled = |title| panels.iter().find(|it| it["title"] == title).expect(title);
+    let (tile, timeline) = (titled("Failing checks"), titled("Failed checks by code"));
+    let masters = [
+        BROKER.register(1, &["t", "u"]),
+        registration("bb", 0, 1, &["t"]),
+    ];
+    let mut peer = send(&site, masters);
+    let prometheus = Prometheus::start(&site.url, &home);
+    wait_until("the tile is green", TEST_TIMEOUT, || {
+        colour(tile, &prometheus) == "green"
+    });
+    wait_until("the tile is red", TEST_TIMEOUT, || {
+        peer.ask(&registration("bb", 0, 2, &[]));
+        colour(tile, &prometheus) == "red"
+    });
+    let mut rows = prometheus.query(&queries(timeline)[0]);
+    rows.retain(|it| it["metric"]["severity"] == "problem");
+    let codes = Vec::from_iter(rows.iter().map(|it| &it["metric"]["code"]));
+    assert_eq!(codes, ["MASTER_LACKS_TOPICS"]);
 }
 
 #[test]

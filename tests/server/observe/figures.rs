@@ -87,7 +87,8 @@ fn nameservers() -> Fleet {
             let share = |total: usize| total / CLUSTERS + usize::from(cluster < total % CLUSTERS);
             for (name, value) in [
                 ("brokers", share(5000) - share(250) - share(unknown)),
-                ("absent_brokers", share(250)),
+                // The last ten clusters also have five stopped brokers.
+                ("absent_brokers", share(250) + 5 * (cluster / 80)),
                 ("broker_groups_without_master", share(125)),
                 // Six of them are in every cluster.
                 ("topics", 106),
@@ -115,6 +116,14 @@ fn nameservers() -> Fleet {
         ("unwritable_topics", [504, 504, 2]),
         ("drained_broker_groups", [4, 4, 1]),
         ("silent_masters", [2, 3, 1]),
+        ("late_brokers", [200, 190, 1]),
+        ("health_check code=NO_MASTER severity=problem", [1, 1, 1]),
+        ("health_check code=OVERLOAD severity=problem", [0, 1, 0]),
+        ("health_check code=TOPIC_LOST severity=problem", [0, 0, 0]),
+        (
+            "health_check code=BROKER_DRAINED severity=notice",
+            [1, 1, 0],
+        ),
         ("oldest_heartbeat_age_seconds", [29, 31, 40]),
         ("connections", [7000, 6000, 10]),
         ("connections_limit", [50_000, 50_000, 1000]),
@@ -164,9 +173,8 @@ fn nameservers() -> Fleet {
 #[test]
 #[ignore = "tools: Prometheus"]
 fn nameserver_dashboard_counts_each_broker_and_topic_once() {
-    let absent =
-        (0..CLUSTERS).map(|it| format!("job=n cluster=c{it} {}", 2 + usize::from(it < 70)));
-    let absent = Vec::from_iter(absent).join("; ") + "; job=t cluster=c0 1";
+    let absent = (80..CLUSTERS).map(|it| format!("job=n cluster=c{it} 7"));
+    let absent = Vec::from_iter(absent).join("; ");
     let of_servers = |labels: &str, [a, b, t]: [f64; 3]| {
         format!(
             "job=n instance=a {labels} {a}; job=n instance=b {labels} {b}; job=t instance=t {labels} {t}"
@@ -175,6 +183,14 @@ fn nameserver_dashboard_counts_each_broker_and_topic_once() {
     let mut fleet = nameservers();
     let all: &[Figures<'_>] = &[
         ("Ready", &["0"]),
+        ("Failing checks", &["3"]),
+        (
+            "Failed checks by code",
+            &[
+                "job=n code=NO_MASTER severity=problem 1; job=t code=NO_MASTER severity=problem 1; \
+               job=n code=OVERLOAD severity=problem 1; job=n code=BROKER_DRAINED severity=notice 1",
+            ],
+        ),
         ("Brokers", &["4753"]),
         ("Missing brokers", &["251"]),
         ("Broker names without master", &["126"]),
@@ -202,8 +218,8 @@ fn nameserver_dashboard_counts_each_broker_and_topic_once() {
             &[&of_servers("", [4750.0, 4740.0, 3.0])],
         ),
         (
-            "Missing, lost, unwritable and drained",
-            &["251", "8", "506", "5", "4"],
+            "Missing, late, lost, unwritable and drained",
+            &["251", "8", "506", "5", "4", "201"],
         ),
         ("Missing or stopped brokers by cluster", &[&absent]),
         ("Registrations a second", &["result=unchanged 300"]),
