@@ -71,6 +71,8 @@ pub(super) struct AbsentRow<'a> {
     broker_name: &'a str,
     broker_id: i64,
     broker_addr: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    zone_name: Option<&'a str>,
     /// Milliseconds since 1970.
     time: i64,
     reason: &'static str,
@@ -118,6 +120,14 @@ impl<'a> Source<'a> {
             Self::Live(broker) => &broker.group.name,
             Self::Absent(broker) => &broker.name,
             Self::Unknown(name) => name,
+        }
+    }
+
+    fn zone(self) -> Option<&'a str> {
+        match self {
+            Self::Live(broker) => broker.group.zone_name.as_deref(),
+            Self::Absent(broker) => broker.zone.as_deref(),
+            Self::Unknown(_) => None,
         }
     }
 
@@ -217,7 +227,7 @@ pub(super) fn list(
         sources.retain(|source| {
             let (name, (addr, cluster)) = (source.name(), source.place().unwrap_or_default());
             query.name.as_ref().is_none_or(|wanted| wanted == name)
-                && window.finds(&[name, addr, cluster])
+                && window.finds(&[name, addr, cluster, source.zone().unwrap_or_default()])
         });
         let item = |source| Item::new(source, &subjects, snapshot);
         let mut items = Vec::from_iter(sources.into_iter().map(item));
@@ -269,6 +279,7 @@ pub(super) fn absent_row<'a>(present: &Present, broker: &'a AbsentBroker) -> Abs
         broker_name: &broker.name,
         broker_id: present.id_of(broker),
         broker_addr: &broker.addr,
+        zone_name: broker.zone.as_deref(),
         time: broker.time,
         reason: present.departure_phrase(broker),
     }

@@ -32,6 +32,9 @@ const tags = row => [
   row.drain === "hide" && tag("hidden", "warn"),
   advertised(row).some(([, mapped]) => mapped == null) && tag("not mapped", "warn")];
 
+/** @param {Broker} row */
+const zone = row => row.zoneName && note("zone ", name(row.zoneName));
+
 /** @type {Layout<Broker>} */
 const BROKERS = {
   id: "brokers",
@@ -40,7 +43,7 @@ const BROKERS = {
   columns: [
     ["Broker", row => [link("broker", row.brokerName), tags(row), narrowNote(address(row.brokerAddr))]],
     ["Address", row => address(row.brokerAddr), "wide-only long cut"],
-    ["Cluster", row => name(row.cluster ?? ""), "wide-only short"],
+    ["Cluster", row => [name(row.cluster ?? ""), zone(row)], "wide-only short"],
     ["Release", row => row.release, "wide-only tiny"],
     ["Last heard", state, "state"],
   ],
@@ -50,7 +53,7 @@ const BROKERS = {
 const details = row => [
   row.haServerAddr && note("HA ", address(row.haServerAddr)),
   advertised(row).map(([view, mapped]) => note(`view ${view}: `, mapped ? address(mapped) : make("span", { class: "warn" }, "no rule"))),
-  row.zoneName && note("zone ", name(row.zoneName)),
+  zone(row),
   narrowNote(name(row.cluster ?? ""), " ", row.release)];
 
 /** @type {Layout<Broker>} */
