@@ -1,14 +1,14 @@
 //! `namesrv drain --list`: prints which brokers are drained on each NameServer.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::time::Instant;
-use std::{fmt, io};
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::owner::Drains;
-use super::{RESPONSE_TIMEOUT, describe};
+use super::{RESPONSE_TIMEOUT, describe, subject};
 use crate::cli::output::{DONE, Line, NO_RESPONSE, PROBLEM, Report};
 use crate::collect::CollectTree as _;
 use crate::route::kv::drain::Drain;
@@ -27,23 +27,32 @@ pub(crate) struct ListedDrain {
     has_lease_expired: bool,
 }
 
-impl fmt::Display for ListedDrain {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} {}",
-            self.broker_name,
-            describe(Drain::from_stored(self.mode))
-        )?;
-        if !self.is_registered {
-            f.write_str(" (it is not registered there)")?;
-        }
-        f.write_str(match (self.has_lease_expired, self.is_by_switch) {
+impl ListedDrain {
+    /// The sentence after the broker's name.
+    fn state(&self) -> String {
+        let absence = match self.is_registered {
+            true => "",
+            false => " (it is not registered there)",
+        };
+        let owner = match (self.has_lease_expired, self.is_by_switch) {
             (true, _) => " (by a switch whose lease has expired; run it again)",
             (false, true) => " (by a switch; if that has ended, run it again)",
             (false, false) => "",
-        })
+        };
+        [describe(Drain::from_stored(self.mode)), absence, owner].concat()
     }
+}
+
+/// One line for the drains of all servers, with a few names for each state. `None` if there are no drains.
+pub(crate) fn summary<'a>(drains: impl IntoIterator<Item = &'a ListedDrain>) -> Option<String> {
+    let mut by_state = BTreeMap::<_, BTreeSet<_>>::new();
+    for drain in drains {
+        let names = by_state.entry(drain.state()).or_default();
+        names.insert(drain.broker_name.clone());
+    }
+    let describe = |(state, names)| format!("{} {state}", subject(&Vec::from_iter(names)));
+    let parts = Vec::from_iter(by_state.into_iter().map(describe));
+    (!parts.is_empty()).then(|| parts.join("; "))
 }
 
 pub(crate) fn entries(drains: &Drains, cluster: &ClusterInfo) -> Vec<ListedDrain> {
@@ -90,7 +99,11 @@ impl Report for DrainList<'_> {
             match result.as_deref() {
                 Err(error) => lines.push(format!("{server}: FAILED: {error}")),
                 Ok([]) => lines.push(format!("{server}: no broker is drained")),
-                Ok(drains) => lines.extend(drains.iter().map(|drain| format!("{server}: {drain}"))),
+                Ok(drains) => lines.extend(
+                    drains
+                        .iter()
+                        .map(|it| format!("{server}: {} {}", it.broker_name, it.state())),
+                ),
             }
         }
         if self.has_differences() {

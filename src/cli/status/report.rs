@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use super::sections::{Entry, add_section, group_equal, prefix};
-use super::server::Server;
 use crate::cli::controller::status::Node;
+use crate::cli::drain::list;
 use crate::cli::output::{DONE, Line, NO_RESPONSE, PROBLEM, Report};
 use crate::cli::probe;
 use crate::diagnosis::checks::finding::{Finding, Findings};
@@ -46,8 +46,7 @@ impl<'a> Verdict<'a> {
             text: complete(&it.text),
             ..it.clone()
         });
-        let checks = |server: &Server| server.status.checks.0.clone();
-        let of_servers = merge(&cluster, checks, |it| &mut it.text);
+        let of_servers = merge_checks(&cluster);
         let mut findings = Findings(of_controllers.chain(of_servers).collect());
         if let items @ 1.. = cluster.disagreements.len() {
             let text = format!(
@@ -122,9 +121,6 @@ impl Report for Verdict<'_> {
         let mut add = |title, section| add_section(&mut lines, title, section);
         let controllers = cluster.controllers.iter().map(Node::to_string);
         add("Controllers", controllers.map(Entry::plain).collect());
-        let drains = |server: &Server| server.drains.iter().map(ToString::to_string).collect();
-        let drains = merge(cluster, drains, |line| line);
-        add("Drains", drains.into_iter().map(Entry::plain).collect());
         let disagreements = cluster.disagreements.iter().map(|((kind, name), values)| {
             let values = values.iter().map(|(address, value)| {
                 format!("{} on {address}", value.as_deref().unwrap_or("missing"))
@@ -152,6 +148,9 @@ impl Report for Verdict<'_> {
         let entries = failures.chain(problems.iter().copied().map(Entry::of));
         add("Problems", entries.collect());
         add("Remedies", Entry::remedies(problems));
+        if let Some(drains) = list::summary(cluster.responses().flat_map(|(_, it)| &it.drains)) {
+            lines.extend([String::new(), format!("Drains: {drains}")]);
+        }
         lines.extend([String::new(), probe::coverage(cluster.probe.as_ref())]);
         if self.exit_code() == DONE {
             lines.push(self.conclusion().to_owned());
@@ -216,22 +215,21 @@ fn has_code(finding: &Finding, codes: &[String]) -> bool {
         .any(|code| code.eq_ignore_ascii_case(&finding.code))
 }
 
-/// Merges the items of all servers, without duplicates. If only some servers report an item, its text is
+/// Merges the findings of all servers, without duplicates. If only some servers report one, its text is
 /// prefixed with their addresses.
-fn merge<T: PartialEq>(
-    cluster: &Cluster<'_>,
-    items_of: impl Fn(&Server) -> Vec<T>,
-    text_of: impl Fn(&mut T) -> &mut String,
-) -> Vec<T> {
+fn merge_checks(cluster: &Cluster<'_>) -> Vec<Finding> {
     let items = cluster.responses().flat_map(|(address, server)| {
-        let items = items_of(server).into_iter();
-        items.map(move |item| (address, item))
+        let findings = server.status.checks.0.iter();
+        findings.map(move |finding| (address, finding.clone()))
     });
-    let label = |(addresses, mut item): (Vec<&str>, T)| {
-        text_of(&mut item).insert_str(0, &prefix(&addresses, cluster.servers.len()));
-        item
+    let label = |(addresses, mut finding): (Vec<&str>, Finding)| {
+        (finding.text).insert_str(0, &prefix(&addresses, cluster.servers.len()));
+        finding
     };
-    group_equal(items, T::eq).into_iter().map(label).collect()
+    group_equal(items, Finding::eq)
+        .into_iter()
+        .map(label)
+        .collect()
 }
 
 fn table(cluster: &Cluster<'_>) -> Vec<String> {
