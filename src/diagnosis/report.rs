@@ -21,6 +21,8 @@ pub(crate) enum ReportQuery {
         zone: Option<String>,
         limit: usize,
     },
+    /// The names of the brokers that have left the tables.
+    AbsentNames,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -198,6 +198,7 @@ impl Session {
         let waits_ms = settings.wait_seconds_for_service.max(0).unsigned_abs() as u64 * 1000;
         let waits = |since_ms| env.now.mono_ms < since_ms + waits_ms;
         if settings.need_wait_for_service && env.snapshot.waiting_since_ms.is_some_and(waits) {
+            note_zone(&header.ext, env);
             reply.error(out, remark::NOT_READY);
             return None;
         }
@@ -226,7 +227,7 @@ impl Session {
             } else {
                 route_format(header)
             },
-            zone: zone(&header.ext),
+            zone: note_zone(&header.ext, env),
             order_conf: env.cluster_test || settings.order_message_enable,
         };
         let audience = self.audience(env.snapshot, is_raw);
@@ -370,12 +371,15 @@ pub(super) fn requested_format(header: &Header<'_>) -> JsonFormat {
     }
 }
 
-/// The zone of a request in zone mode (`ZoneRouteRPCHook`).
+/// Returns the zone of a request in zone mode (`ZoneRouteRPCHook`), and notes that such clients exist.
 #[inline]
-fn zone<'a>(ext: &'a ExtFields<'_>) -> Option<&'a str> {
+fn note_zone<'a>(ext: &'a ExtFields<'_>, env: &Env<'_>) -> Option<&'a str> {
     ext.boolean("__ZONE_MODE").filter(|is_on| *is_on)?;
-    ext.get("__ZONE_NAME")
-        .filter(|zone| !zone.trim().is_empty())
+    let zone = ext.get("__ZONE_NAME").filter(|it| !it.trim().is_empty())?;
+    if let Some(tally) = env.tally {
+        tally.counter.add_zone_read(env.now.mono_ms);
+    }
+    Some(zone)
 }
 
 /// GET_BROKER_MEMBER_GROUP (901): the response has the same leftover error text as in Java.

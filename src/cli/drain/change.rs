@@ -58,15 +58,13 @@ impl<'a> Change<'a> {
         Ok(())
     }
 
-    /// Whether a switch has drained one of the brokers, or the server cannot tell.
-    pub(super) fn may_belong_to_switch(&mut self) -> bool {
-        let has_owner = |it: Drains| {
-            self.spec
-                .brokers
-                .iter()
-                .any(|name| it.owners.contains_key(name))
-        };
-        Drains::read(&mut self.client).map_or(true, has_owner)
+    /// The brokers that a switch has drained, or all if the server cannot tell.
+    pub(super) fn drained_by_switch(&mut self) -> Vec<String> {
+        let mut brokers = self.spec.brokers.to_vec();
+        if let Ok(drains) = Drains::read(&mut self.client) {
+            brokers.retain(|name| drains.owners.contains_key(name));
+        }
+        brokers
     }
 
     /// Returns a status text for each broker, such as "is no longer drained".

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::survey::{self, PlacedTopics, Survey, TopicSet, Topics};
+use super::refusal::Refusal;
+use super::survey::{self, PlacedTopics, Survey, TopicSet, Topics, ZoneClients};
 use super::{DrainSpec, abbreviate};
 use crate::collect::CollectTree as _;
-use crate::diagnosis::system_topics;
 use crate::diagnosis::writable::{erlang_warning, fallback_warning};
+use crate::diagnosis::{phrases, system_topics};
 use crate::route::kv::drain::Drain;
 
 const PAUSE_PRODUCERS: &str = "Pause their producers until the consumers have caught up";
@@ -19,12 +20,15 @@ pub(super) struct Checks<'a> {
 }
 
 impl Checks<'_> {
-    /// Refuses the names that no server knows. `--force` allows them, unless they have a blank.
-    pub(super) fn name_refusal(&self) -> Option<String> {
+    /// Refuses the names that no server has registered, drained or recorded as `absent`. `--force` allows them,
+    /// unless they have a blank.
+    pub(super) fn name_refusal(&self, absent: &BTreeSet<String>) -> Option<String> {
         if self.surveys.is_empty() {
             return None;
         }
-        let is_unknown = |name: &&String| !self.surveys.iter().any(|it| it.knows(name));
+        let is_unknown = |name: &&String| {
+            !absent.contains(*name) && !self.surveys.iter().any(|it| it.knows(name))
+        };
         let unknown = Vec::from_iter(self.spec.brokers.iter().filter(is_unknown));
         if let Some(name) = unknown.iter().find(|it| it.contains(char::is_whitespace)) {
             return Some(format!(
@@ -46,7 +50,7 @@ impl Checks<'_> {
         };
         Some(format!(
             "no server knows a broker named {}{hint}",
-            abbreviate(unknown)
+            phrases::list(&unknown, unknown.len())
         ))
     }
 
@@ -60,78 +64,91 @@ impl Checks<'_> {
         (distance <= broker.len().div_ceil(3)).then_some(nearest)
     }
 
-    pub(super) fn drain_refusal(&self) -> Option<String> {
+    pub(super) fn drain_refusal(&self) -> Option<Refusal> {
         if self.spec.force || self.surveys.is_empty() {
             return None;
         }
+        let mut refusal = Refusal::default();
         if self.surveys.iter().all(|survey| survey.topics.is_none()) {
             let reason = "no server lists its topics (enableAllTopicList=false, or a response is too \
                           large), so one might be left without a writable queue; add --force to drain anyway";
-            return Some(reason.to_owned());
+            refusal.lines.push(reason.to_owned());
+            return Some(refusal);
         }
         // An earlier drain has moved the keys already, and a hide is for a broker that hangs.
         let is_new = |(broker, _): &(String, String)| {
             let is_drained = (self.surveys.iter()).any(|it| it.stored_drains.contains_key(broker));
             self.spec.drain == Some(Drain::ReadOnly) && !is_drained
         };
-        let (_, mut ordered) = unzip(self.ordered().into_iter().filter(is_new));
+        let ordered_at: PlacedTopics = self.ordered().into_iter().filter(is_new).collect_tree();
+        let (_, mut ordered) = unzip(ordered_at.clone());
         let mut surveys = Vec::from_iter(self.surveys.iter().copied().cloned());
         survey::accept(self.spec.accepted_topics, &mut surveys, &mut ordered);
-        let (surveys, mut reasons) = (Vec::from_iter(&surveys), Vec::new());
-        let stranded = stranded(&surveys, "would have no writable queue");
-        if !stranded.is_empty() {
-            let (stranded, advice) = (stranded.join("; "), advice_for_stranded(&surveys));
-            reasons.push(format!(
-                "{stranded}. {advice} add --accept TOPIC,... or --force"
-            ));
+        let surveys = &Vec::from_iter(&surveys);
+
+        let places = union(surveys, |topics| &topics.last_writable);
+        for (statement, topics) in stranded_topics(surveys, "would have no writable queue") {
+            let advice = advice_for_stranded(surveys, &topics);
+            let names = topics.into_iter().map(|(_, name)| name);
+            refusal.add(&statement, names, &places, &advice);
         }
-        if !ordered.is_empty() {
-            reasons.push(format!(
-                "these topics are ordered, and a drain can move their keys to other queues: {}. \
-                 {PAUSE_PRODUCERS}, and then add --accept TOPIC,...",
-                abbreviate(&ordered)
-            ));
-        }
-        let undrainable = union(&surveys, |topics| &topics.undrainable);
-        let (brokers, topics) = unzip(undrainable.into_iter().filter(is_new));
-        if !topics.is_empty() {
-            reasons.push(format!(
-                "these topics cannot be drained, because their orderTopicConf or static mapping names {}: \
-                 {}. Change that, or pause their producers and add --accept TOPIC,...",
-                abbreviate(brokers),
-                abbreviate(topics)
-            ));
-        }
-        (!reasons.is_empty()).then(|| reasons.join("; "))
+        refusal.lines.extend(doubts(surveys));
+        let statement = "these topics are ordered, and a drain can move their keys to other queues";
+        refusal.add(
+            statement,
+            ordered,
+            &ordered_at,
+            &format!("{PAUSE_PRODUCERS}."),
+        );
+        let mut undrainable = union(surveys, |topics| &topics.undrainable);
+        undrainable.retain(is_new);
+        refusal.add(
+            "these topics cannot be drained, because their orderTopicConf or static mapping names the broker",
+            unzip(undrainable.clone()).1,
+            &undrainable,
+            "Change that, or pause their producers.",
+        );
+        (!refusal.topics.is_empty()).then_some(refusal)
     }
 
-    /// Refuses to move keys back, unless that would prolong an outage. The caller exempts the drains of a switch.
-    pub(super) fn undrain_refusal(&self) -> Option<String> {
-        let is_urgent = |broker: &String| {
-            let modes = self.surveys.iter().map(|it| it.stored_drains.get(broker));
+    /// The drained names whose undrain no refusal may delay, because that could prolong an outage. The caller adds
+    /// the drains of a switch.
+    pub(super) fn urgent_names(&self) -> BTreeSet<String> {
+        let is_urgent = |broker: &&String| {
+            let modes = self.surveys.iter().map(|it| it.stored_drains.get(*broker));
             let modes = Vec::from_iter(modes.map(|it| it.map(|mode| Drain::from_stored(mode))));
             let is_half_done = modes.contains(&None) && modes.iter().any(Option::is_some);
-            is_half_done || modes.contains(&Some(Drain::Hidden))
+            let may_end_outage = |it: &&Survey| {
+                (it.topics.as_ref()).is_none_or(|it| it.ending_outage.contains(*broker))
+            };
+            is_half_done
+                || modes.contains(&Some(Drain::Hidden))
+                || self.surveys.iter().any(may_end_outage)
         };
-        let may_have_outage = |it: &&Survey| it.topics.as_ref().is_none_or(|it| it.ends_outage);
-        if self.spec.brokers.iter().any(is_urgent) || self.surveys.iter().any(may_have_outage) {
-            return None;
-        }
-        let mut topics = union(&self.surveys, |topics| &topics.returning_keys);
-        topics.retain(|topic| !self.spec.accepted_topics.contains(topic));
-        (!topics.is_empty()).then(|| {
-            format!(
-                "these topics are ordered, and the undrain can move their keys to other queues: {}. \
-                 {PAUSE_PRODUCERS}, and then add --accept TOPIC,...",
-                abbreviate(topics)
-            )
-        })
+        let urgent = self.spec.brokers.iter().filter(is_urgent);
+        urgent.cloned().collect_tree()
+    }
+
+    /// Refuses to move keys back to a name that is not `urgent`.
+    pub(super) fn undrain_refusal(&self, urgent: &BTreeSet<String>) -> Option<Refusal> {
+        let mut places = union(&self.surveys, |topics| &topics.returning_keys);
+        places.retain(|(broker, topic)| {
+            !urgent.contains(broker) && !self.spec.accepted_topics.contains(topic)
+        });
+        let mut refusal = Refusal::default();
+        refusal.add(
+            "these topics are ordered, and the undrain can move their keys to other queues",
+            unzip(places.clone()).1,
+            &places,
+            &format!("{PAUSE_PRODUCERS}."),
+        );
+        (!refusal.topics.is_empty()).then_some(refusal)
     }
 
     pub(super) fn warnings(&self, wait_command: &str) -> Vec<String> {
         let (surveys, brokers) = (&*self.surveys, &abbreviate(self.spec.brokers));
         let Some(drain) = self.spec.drain else {
-            let topics = union(surveys, |topics| &topics.returning_keys);
+            let (_, topics) = unzip(union(surveys, |topics| &topics.returning_keys));
             return Vec::from_iter(order_warning(&topics, ""));
         };
         let is_hidden = drain == Drain::Hidden;
@@ -198,13 +215,32 @@ fn order_warning(topics: &BTreeSet<String>, rest: &str) -> Option<String> {
 /// Returns warnings about topics that lose their last writable queue, cluster-wide or in a broker's zone.
 /// `state` is the wording to use, such as "would have no writable queue".
 pub(crate) fn stranded(surveys: &[&Survey], state: &str) -> Vec<String> {
-    let for_all = list(surveys, |topics| &topics.stranded)
-        .map(|topics| format!("these topics {state}: {topics}"));
-    let in_zone = list(surveys, |topics| &topics.stranded_in_zone).map(|topics| {
-        let (zones, _) = unzip(union(surveys, |topics| &topics.stranded_zones));
-        let zones = Vec::from_iter(zones).join(" or ");
-        format!("for producers in zone {zones}, these topics {state}: {topics}")
+    let lists = stranded_topics(surveys, state).map(|(statement, topics)| {
+        let names = abbreviate(topics.iter().map(|(_, name)| name));
+        format!("{statement}: {names}")
     });
+    lists.chain(doubts(surveys)).collect()
+}
+
+/// Returns the topics of [`stranded`], each set with the start of its sentence.
+fn stranded_topics(surveys: &[&Survey], state: &str) -> impl Iterator<Item = (String, TopicSet)> {
+    let (zones, _) = unzip(union(surveys, |topics| &topics.stranded_zones));
+    let zones = Vec::from_iter(zones).join(" or ");
+    let sets = [
+        (
+            format!("these topics {state}"),
+            union(surveys, |topics| &topics.stranded),
+        ),
+        (
+            format!("for producers in zone {zones}, these topics {state}"),
+            union(surveys, |topics| &topics.stranded_in_zone),
+        ),
+    ];
+    sets.into_iter().filter(|(_, topics)| !topics.is_empty())
+}
+
+/// Names what the servers cannot rule out about the topics of [`stranded`].
+fn doubts(surveys: &[&Survey]) -> Vec<String> {
     let cause = |start: &str, of: fn(&Topics) -> &BTreeSet<String>| {
         let names = union(surveys, of);
         (!names.is_empty()).then(|| format!("{start}: {}", abbreviate(&names)))
@@ -216,10 +252,15 @@ pub(crate) fn stranded(surveys: &[&Survey], state: &str) -> Vec<String> {
         "these masters do not count, because they lack more topics than the server can list",
         |it| &it.unchecked_alternatives,
     );
-    [for_all, in_zone, silent, unchecked]
-        .into_iter()
-        .flatten()
-        .collect()
+    let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
+    let in_zone = topics.filter(|it| !it.stranded_in_zone.is_empty());
+    let is_unknown = in_zone.map(|it| it.zone_clients).max() == Some(ZoneClients::Unknown);
+    let zones = is_unknown.then(|| {
+        "no client in zone mode was seen, but a server cannot rule them out: it has served for less \
+         than two client polls, or its release does not report them"
+            .to_owned()
+    });
+    [silent, unchecked, zones].into_iter().flatten().collect()
 }
 
 /// Returns the number of hosts that run each old Java client release. These clients may keep sending to a
@@ -251,32 +292,20 @@ pub(crate) fn union<T: Clone + Ord>(
     topics.flat_map(of).cloned().collect_tree()
 }
 
-/// Formats a list of topic names for a warning or error. `of` selects the topics from each NameServer's
-/// results. Returns `None` if there are no topics.
-fn list(surveys: &[&Survey], of: fn(&Topics) -> &TopicSet) -> Option<String> {
-    let topics = union(surveys, of);
-    let names = topics.iter().map(|(_, name)| name);
-    (!topics.is_empty()).then(|| abbreviate(names))
-}
-
-/// Advice for the topics that a drain would leave without a writable queue. It ends with "or", after which the
-/// caller names the options that override the refusal.
-fn advice_for_stranded(surveys: &[&Survey]) -> String {
+/// Advice for the `stranded` topics, which a drain would leave without a writable queue.
+fn advice_for_stranded(surveys: &[&Survey], stranded: &TopicSet) -> String {
     let topics = Vec::from_iter(surveys.iter().filter_map(|survey| survey.topics.as_ref()));
     if topics.iter().any(|it| it.stranded != topics[0].stranded) {
-        return "The servers disagree about them, so one may lack a broker. Run namesrv diff, or"
+        return "The servers disagree about them, so one may lack a broker. Run namesrv diff."
             .to_owned();
     }
-    let topics = topics
-        .iter()
-        .flat_map(|topics| topics.stranded.union(&topics.stranded_in_zone));
-    let origins = topics.map(|(purpose, name)| system_topics::origin(name, *purpose));
+    let origins = (stranded.iter()).map(|(purpose, name)| system_topics::origin(name, *purpose));
     let origins: BTreeSet<_> = origins.collect_tree();
     let last = match origins.contains(&None) {
         true => {
-            "Create those of applications on another broker, read-only for the first minute as docs/brokers.md says, or"
+            "Create those of applications on another broker, read-only for the first minute as docs/brokers.md says."
         }
-        false => "Start another such broker, or",
+        false => "Start another such broker.",
     };
     Vec::from_iter(origins.into_iter().flatten().chain([last])).join(" ")
 }

@@ -15,26 +15,33 @@ mod master;
 pub(super) mod metadata;
 pub(super) mod owner;
 pub(super) mod proxies;
+mod refusal;
 pub(super) mod survey;
 pub(crate) mod wait;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
 use std::time::{Duration, Instant};
 
 use self::change::Change;
 use self::checks::{Checks, unzip};
+use self::refusal::{Refusal, accepting};
 use self::survey::{PlacedTopics, Survey, read_stored_drains};
 use self::wait::{Wait, Waiter};
 use crate::cli::context::{Checked, Context};
 use crate::cli::names;
 use crate::cli::output::{Progress, print_error, print_line};
 use crate::cli::suggest::SettingsArgs;
+use crate::collect::CollectTree as _;
 use crate::diagnosis::phrases::{self, few};
+use crate::diagnosis::report::ReportQuery;
 use crate::route::kv::drain::Drain;
+use crate::server::complain;
+use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Identity;
+use crate::server::remote::report;
 
 /// Timeout for connecting to a NameServer and for quick requests.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -89,6 +96,10 @@ pub(super) fn run(
     let brokers = names::split(&lists, is_known).into_iter();
     let brokers = &Vec::from_iter(brokers.map(str::to_owned));
     let spec = DrainSpec { brokers, ..spec };
+    let absent = match brokers.iter().all(|name| is_known(name)) {
+        true => BTreeSet::new(),
+        false => read_absent_names(servers, identity),
+    };
     let ordered_at_masters = &read_ordered_topics(spec, servers, identity);
     let surveys = on_each(surveys, |begun| {
         let (survey, mut client) = begun?;
@@ -103,6 +114,7 @@ pub(super) fn run(
         identity,
         settings: SettingsArgs::of(context.options),
         ordered_at_masters,
+        absent,
     };
     Ok(command.run(changes))
 }
@@ -113,6 +125,8 @@ struct Command<'a> {
     identity: &'a Identity,
     settings: SettingsArgs,
     ordered_at_masters: &'a PlacedTopics,
+    /// The broker names that have left the tables. Only read if one of the names is unknown.
+    absent: BTreeSet<String>,
 }
 
 impl Command<'_> {
@@ -124,13 +138,13 @@ impl Command<'_> {
             ..
         } = *self;
         let waiter = Waiter::new(spec, servers, identity);
-        if let Some(reasons) = self.refusal(&mut changes, waiter.as_ref()) {
+        if let Some(lines) = self.refusal(&mut changes, waiter.as_ref()) {
             for (server, change) in servers.iter().zip(&changes) {
                 if let Err(error) = change {
                     print_error(&format!("{server} cannot be read: {error}"));
                 }
             }
-            print_error(&format!("nothing was changed: {reasons}"));
+            print_reasons("nothing was changed:", &lines);
             return REFUSED;
         }
         let results = on_each(&mut changes, |change| {
@@ -140,9 +154,9 @@ impl Command<'_> {
         let checks = self.checks(&changes);
         let undrain = self.undrain_command(&checks);
         if spec.drain.is_some()
-            && let Some(reason) = checks.drain_refusal()
+            && let Some(refusal) = checks.drain_refusal()
         {
-            return roll_back(&mut changes, servers, &reason, &undrain);
+            return roll_back(&mut changes, servers, &refusal, &undrain);
         }
         let has_changed_any = results.iter().any(Result::is_ok);
         let results = on_each(servers.iter().zip(results), |(server, result)| {
@@ -155,7 +169,8 @@ impl Command<'_> {
             }
         }
         if has_changed_any {
-            for warning in checks.warnings(&self.suggest("drain", &["--wait"])) {
+            let wait = self.suggest("drain", spec.brokers, &["--wait".to_owned()]);
+            for warning in checks.warnings(&wait) {
                 print_line(&format!("warning: {warning}"));
             }
         }
@@ -180,42 +195,77 @@ impl Command<'_> {
         }
     }
 
+    /// Returns the lines of the refusal, if there is one.
     fn refusal(
         &self,
         changes: &mut [io::Result<Change<'_>>],
         waiter: Option<&Waiter<'_>>,
-    ) -> Option<String> {
+    ) -> Option<Vec<String>> {
         let checks = self.checks(changes);
-        if let Some(reason) = checks.name_refusal() {
-            return Some(reason);
+        if let Some(reason) = checks.name_refusal(&self.absent) {
+            return Some(vec![reason]);
         }
-        if self.spec.drain.is_none() {
-            let reason = checks.undrain_refusal()?;
-            let is_by_switch = changes
-                .iter_mut()
-                .flatten()
-                .any(Change::may_belong_to_switch);
-            return (!is_by_switch).then_some(reason);
+        let Refusal { mut lines, topics } = match self.spec.drain {
+            Some(_) => checks.drain_refusal()?,
+            None => self.undrain_refusal(changes)?,
+        };
+        lines.extend(waiter.and_then(Waiter::cost_of_accepting));
+        if !topics.is_empty() {
+            let command = self.repeat_accepting(topics);
+            lines.push(format!("To accept all these topics, run: {command}"));
         }
-        let mut reasons = vec![checks.drain_refusal()?];
-        reasons.extend(waiter.and_then(Waiter::cost_of_accepting));
-        Some(reasons.join("; "))
+        Some(lines)
+    }
+
+    fn undrain_refusal(&self, changes: &mut [io::Result<Change<'_>>]) -> Option<Refusal> {
+        let mut urgent = self.checks(changes).urgent_names();
+        // Most undrains need no further request.
+        self.checks(changes).undrain_refusal(&urgent)?;
+        urgent.extend((changes.iter_mut().flatten()).flat_map(Change::drained_by_switch));
+        let mut refusal = self.checks(changes).undrain_refusal(&urgent)?;
+        if !urgent.is_empty() {
+            refusal.lines.push(format!(
+                "Some names may be needed to end an outage. To undrain only those, run: {}",
+                self.suggest("undrain", &Vec::from_iter(urgent), &[])
+            ));
+        }
+        Some(refusal)
+    }
+
+    /// Returns the present command with further accepted `topics`.
+    fn repeat_accepting(&self, mut topics: BTreeSet<String>) -> String {
+        let (verb, mut options) = match self.spec.drain {
+            Some(Drain::ReadOnly) => ("drain", self.spec.wait.map_or_default(Wait::arguments)),
+            Some(Drain::Hidden) => ("drain", vec!["--hide".to_owned()]),
+            None => ("undrain", Vec::new()),
+        };
+        topics.extend(self.spec.accepted_topics.iter().cloned());
+        options.extend(accepting(&topics));
+        self.suggest(verb, self.spec.brokers, &options)
     }
 
     /// Accepts the ordered topics, so that the command works as printed.
     fn undrain_command(&self, checks: &Checks<'_>) -> String {
         let (_, ordered) = unzip(checks.ordered());
-        match &*Vec::from_iter(ordered).join(",") {
-            "" => self.suggest("undrain", &[]),
-            topics => self.suggest("undrain", &["--accept", topics]),
-        }
+        self.suggest("undrain", self.spec.brokers, &accepting(&ordered))
     }
 
-    /// Returns a command for the same brokers and servers.
-    fn suggest(&self, verb: &str, options: &[&str]) -> String {
-        let brokers = Vec::from_iter(self.spec.brokers.iter().map(String::as_str));
-        (self.settings).command(&[&[verb], &*brokers, options].concat(), self.servers)
+    /// Returns a command for the same servers.
+    fn suggest(&self, verb: &str, brokers: &[String], options: &[String]) -> String {
+        let arguments = brokers.iter().chain(options).map(String::as_str);
+        let words = Vec::from_iter([verb].into_iter().chain(arguments));
+        self.settings.command(&words, self.servers)
     }
+}
+
+/// Skips a server that cannot tell, because the names then stay unknown, and are refused.
+fn read_absent_names(servers: &[String], identity: &Identity) -> BTreeSet<String> {
+    let results = on_each(servers, |server| {
+        master::ask_server(server, identity, |client| {
+            report::read::<Vec<String>>(client, &ReportQuery::AbsentNames)
+        })
+    });
+    results.into_iter().flatten().flatten().collect_tree()
 }
 
 /// Asks the masters for their ordered topics, because a NameServer may not know them all. Only `--wait` contacts
@@ -253,7 +303,7 @@ fn read_ordered_topics(
 fn roll_back(
     changes: &mut [io::Result<Change<'_>>],
     servers: &[String],
-    reason: &str,
+    refusal: &Refusal,
     undrain: &str,
 ) -> i32 {
     let results = on_each(changes, |change| {
@@ -270,11 +320,18 @@ fn roll_back(
         true => ("was undone", REFUSED),
         false => ("must be undone", INCOMPLETE),
     };
-    print_error(&format!(
+    let start = format!(
         "this drain {outcome}, because another one ran at the same time. That one may have been \
-         refused too, so try again. With both, {reason}"
-    ));
+         refused too, so try again. With both,"
+    );
+    print_reasons(&start, &refusal.lines);
     exit_code
+}
+
+/// Prints one error, whose first line begins with `start`.
+fn print_reasons(start: &str, lines: &[String]) {
+    let lines = Vec::from_iter(lines.iter().map(|line| printable(line)));
+    complain(&format!("{start} {}", lines.join("\n")));
 }
 
 /// Fails if the address is that of a load balancer, and another server behind it lacks the change.

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use super::metadata::purpose_among;
+use super::proxies::DIRECT_POLL;
 use super::{DrainSpec, RESPONSE_TIMEOUT};
 use crate::cli::diff::order_in_route;
 use crate::cli::output::Progress;
@@ -20,6 +21,7 @@ use crate::route::kv::drain::{Drain, NAMESPACE};
 use crate::route::read::purpose::Purpose;
 use crate::server::remote::client::{Client, Identity, Request, read_info};
 use crate::server::remote::kv;
+use crate::session::client_stats::ZoneReads;
 use crate::session::jobs::OLD_CLIENTS_OF;
 use crate::wire::answers::{ClusterInfo, RouteData};
 use crate::wire::codes::{remark, request, response};
@@ -47,6 +49,29 @@ pub(crate) struct Survey {
     pub(crate) topics: Option<Topics>,
 }
 
+/// Whether a server has clients in zone mode.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ZoneClients {
+    Absent,
+    /// The server has not served for long enough, or does not report them.
+    #[default]
+    Unknown,
+    Seen,
+}
+
+impl ZoneClients {
+    /// Waits for two polls, because a client can miss one.
+    fn of(reads: ZoneReads, poll: Duration) -> Self {
+        if reads.is_recent {
+            Self::Seen
+        } else if reads.absent_ms > 0 && Duration::from_millis(reads.absent_ms / 2) >= poll {
+            Self::Absent
+        } else {
+            Self::Unknown
+        }
+    }
+}
+
 /// The topics that a drain affects.
 #[derive(Clone, Default)]
 pub(crate) struct Topics {
@@ -58,6 +83,10 @@ pub(crate) struct Topics {
     pub(crate) stranded_in_zone: TopicSet,
     /// The zones in which those topics would lose it.
     pub(crate) stranded_zones: PlacedTopics,
+    /// The brokers that have the last writable queues of all topics above.
+    pub(crate) last_writable: PlacedTopics,
+    /// Without such clients, zones do not count.
+    pub(crate) zone_clients: ZoneClients,
     /// Broker groups that could take over writes for the topics above, but whose master is unresponsive.
     pub(crate) silent_alternatives: BTreeSet<String>,
     /// Broker groups that could take over writes for the topics above, unless their master lacks these topics.
@@ -71,9 +100,9 @@ pub(crate) struct Topics {
     /// Topics with producers that a broker has registered as ordered.
     pub(crate) ordered: PlacedTopics,
     /// For an undrain: the ordered topics that are writable elsewhere, so that their keys would move back.
-    pub(crate) returning_keys: BTreeSet<String>,
-    /// For an undrain: whether it gives a topic its first writable queue, cluster-wide or in a zone.
-    pub(crate) ends_outage: bool,
+    pub(crate) returning_keys: PlacedTopics,
+    /// For an undrain: the brokers that give a topic its first writable queue, cluster-wide or in their zone.
+    pub(crate) ending_outage: BTreeSet<String>,
     /// Pairs of a topic and its writable broker groups. Draining all of these groups at once would leave the
     /// topic with no writable queue.
     pub(crate) batch_conflicts: BTreeSet<(String, BTreeSet<String>)>,
@@ -199,6 +228,8 @@ impl Survey {
             risks.unchecked_masters.remove(broker);
         }
         let (mut topics, mut done) = (Topics::default(), 0);
+        let poll = spec.wait.map_or(DIRECT_POLL, |wait| wait.poll());
+        topics.zone_clients = ZoneClients::of(risks.zone_reads, poll);
         client.ask_routes(&names, |topic, response| {
             done += 1;
             if let Some(progress) = &mut progress {
@@ -288,7 +319,8 @@ impl Survey {
         if chosen.is_empty() || !purpose.has_producers() {
             return;
         }
-        let mut zones = self.zones_of(chosen);
+        let zone_of = |name: &str| self.client_zone(name, topics.zone_clients);
+        let mut zones: BTreeSet<_> = chosen.iter().filter_map(|it| zone_of(it)).collect_tree();
         if !spec.drained_together.is_empty() {
             for zone in zones.iter().copied().map(Some).chain([None]) {
                 let targets = before.choice(zone).targets.into_iter();
@@ -303,6 +335,7 @@ impl Survey {
                 }
             }
         }
+        let mut last = chosen;
         if is_stranded(None) {
             topics.stranded.insert((purpose, topic.to_owned()));
         } else {
@@ -310,10 +343,13 @@ impl Survey {
             if zones.is_empty() {
                 return;
             }
+            last.retain(|name| zone_of(name).is_some_and(|zone| zones.contains(zone)));
             topics.stranded_in_zone.insert((purpose, topic.to_owned()));
             let places = zones.iter().map(|it| (it.to_string(), topic.to_owned()));
             topics.stranded_zones.extend(places);
         }
+        let places = last.into_iter().map(|it| (it.clone(), topic.to_owned()));
+        topics.last_writable.extend(places);
         let drained = before
             .holders
             .iter()
@@ -341,22 +377,25 @@ impl Survey {
     ) {
         let (old, new) = (before.choice(None), after.choice(None));
         let is_returning = |name: &&String| new.at(name).writable > old.at(name).writable;
-        let returning = Vec::from_iter(spec.brokers.iter().filter(is_returning));
-        if returning.is_empty() || !purpose.has_producers() {
+        if !purpose.has_producers() {
             return;
         }
-        let is_ordered =
-            |name: &&String| (topics.ordered).contains(&(name.to_string(), topic.to_owned()));
-        if old.writable_queues() > 0 && returning.iter().any(is_ordered) {
-            topics.returning_keys.insert(topic.to_owned());
+        let is_writable = old.writable_queues() > 0;
+        for name in spec.brokers.iter().filter(is_returning) {
+            let place = (name.clone(), topic.to_owned());
+            if is_writable && topics.ordered.contains(&place) {
+                topics.returning_keys.insert(place);
+            }
+            let zone = self.client_zone(name, topics.zone_clients);
+            if !is_writable || zone.is_some() && before.choice(zone).writable_queues() == 0 {
+                topics.ending_outage.insert(name.clone());
+            }
         }
-        let mut zones = self.zones_of(returning).into_iter().map(Some).chain([None]);
-        topics.ends_outage |= zones.any(|zone| before.choice(zone).writable_queues() == 0);
     }
 
-    fn zones_of(&self, brokers: Vec<&String>) -> BTreeSet<&str> {
-        let zones = brokers.into_iter().filter_map(|name| self.zone_of(name));
-        zones.collect_tree()
+    /// The zone of a broker, if a client may be limited to it.
+    fn client_zone(&self, broker: &str, clients: ZoneClients) -> Option<&str> {
+        (self.zone_of(broker)).filter(|_| clients != ZoneClients::Absent)
     }
 }
 
@@ -389,6 +428,7 @@ struct DrainRisks {
     unchecked_masters: BTreeSet<String>,
     /// The topics whose routes the survey needs.
     affected_topics: BTreeSet<String>,
+    zone_reads: ZoneReads,
 }
 
 impl DrainRisks {
@@ -409,6 +449,7 @@ impl DrainRisks {
         }
         self.unchecked_masters.extend(other.unchecked_masters);
         self.affected_topics.extend(other.affected_topics);
+        self.zone_reads = other.zone_reads;
     }
 }
 
@@ -433,4 +474,25 @@ fn read_risks(
         all.merge(risks);
     }
     Ok(Some((all, ordered)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_two_polls_without_a_read_exclude_clients_in_zone_mode() {
+        for (is_recent, absent_ms, expected) in [
+            (false, 0, ZoneClients::Unknown),
+            (false, 59_999, ZoneClients::Unknown),
+            (false, 60_000, ZoneClients::Absent),
+            (true, 300_000, ZoneClients::Seen),
+        ] {
+            let reads = ZoneReads {
+                is_recent,
+                absent_ms,
+            };
+            assert_eq!(ZoneClients::of(reads, DIRECT_POLL), expected, "{reads:?}");
+        }
+    }
 }

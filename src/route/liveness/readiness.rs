@@ -11,7 +11,7 @@ pub(in crate::route) const MAX_DOWNTIME_MS: u64 = 10_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::route) struct Readiness {
     /// This process has received every registration that was sent after this time.
-    listening_since_ms: u64,
+    pub(in crate::route) listening_since_ms: u64,
     /// Set if the tables came from a ready file or server. No registration before this time was
     /// missed.
     imported_ms: Option<u64>,

@@ -385,6 +385,11 @@ impl Snapshot {
         self.readiness.complete_at_ms(now_ms).is_some()
     }
 
+    /// This process has received every request that was sent after this time.
+    pub(crate) fn listening_since_ms(&self) -> u64 {
+        self.readiness.listening_since_ms
+    }
+
     /// The live entries of a group's members, by ascending broker id.
     pub(crate) fn live_members<'a>(
         &'a self,

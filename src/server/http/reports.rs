@@ -78,6 +78,11 @@ impl Reporter {
                 })
                 .await
             }
+            Ok(ReportQuery::AbsentNames) => {
+                let present = self.recorder.present();
+                let absent = present.open.brokers.ledger.iter();
+                report_body(&Vec::from_iter(absent.map(|it| &*it.name)))
+            }
             Err(error) => Err(format!(
                 "this server does not understand the report query: {error}"
             )),

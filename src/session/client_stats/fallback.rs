@@ -13,9 +13,9 @@ use std::mem::replace;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::ClientStats;
 use super::identity::release_name;
 use super::report::{Program, topic_key, topic_of};
+use super::{ClientStats, ZoneReads};
 use crate::collect::CollectTree as _;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
@@ -149,8 +149,8 @@ pub(in crate::session) struct OldClientsQuery {
 }
 
 impl OldClientsQuery {
-    /// `{"oldClients":{"4.9.4":2},"affectedTopics":["t"]}`, with `"orderedTopics":["t"]`, `"erlangClients":2`,
-    /// `"silentMasters":["broker-a"]`, `"uncheckedMasters":["broker-c"]` and
+    /// `{"oldClients":{"4.9.4":2},"zoneReads":{…},"affectedTopics":["t"]}`, with `"orderedTopics":["t"]`,
+    /// `"erlangClients":2`, `"silentMasters":["broker-a"]`, `"uncheckedMasters":["broker-c"]` and
     /// `"lackingTopics":{"broker-b":["t"]}` if there are any. Anyone may ask, so the response has no addresses.
     pub(in crate::session) async fn body(&self, snapshot: &Snapshot, pace: &Pace) -> Vec<u8> {
         let is_wanted = |group: &Group| *group.name == *self.broker_name;
@@ -159,6 +159,12 @@ impl OldClientsQuery {
         let hosts = old.hosts_by_release().into_iter();
         let members: Vec<_> = hosts.map(|(name, n)| format!("\"{name}\":{n}")).collect();
         let mut body = format!("{{\"oldClients\":{{{}}}", members.join(",")).into_bytes();
+        let zones = ZoneReads::of(
+            &self.stats_by_core,
+            snapshot.listening_since_ms(),
+            self.now_ms,
+        );
+        body.extend_from_slice(format!(",\"zoneReads\":{}", zones.json()).as_bytes());
         let ordered = Vec::from_iter(snapshot.ordered_topics_of(&self.broker_name));
         let scope = snapshot.drain_scope(&self.broker_name, pace).await;
         body.extend_from_slice(b",\"affectedTopics\":");

@@ -13,8 +13,10 @@ mod report;
 mod table;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 use std::cell::RefCell;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 pub(super) use clients::Connected;
@@ -26,6 +28,7 @@ pub(super) use identity::{Identity, language};
 use names::Names;
 pub(crate) use report::{Client, Listed, Program, Reader, Report};
 use table::Table;
+pub(crate) use zones::ZoneReads;
 
 /// How long a client, a reader or an absent topic is listed after its last request.
 pub(crate) const RETENTION_MS: u64 = 600_000;
@@ -64,6 +67,8 @@ pub(crate) struct ClientStats {
     absent_names: Names,
     /// Apart from `readers`, so that a flood of absent topics does not displace those.
     askers: Table,
+    /// The time of the last route read in zone mode, or 0.
+    last_zone_read_ms: AtomicU64,
 }
 
 impl ClientStats {
@@ -99,6 +104,7 @@ impl Counter {
             absent_topics: Table::new(capacity.absent_topics),
             absent_names: Names::new(capacity.absent_topics),
             askers: Table::new(capacity.askers),
+            last_zone_read_ms: AtomicU64::new(0),
         };
         Self {
             stats: Arc::new(stats),
@@ -131,6 +137,11 @@ impl Counter {
     pub(super) fn add_read(&self, topic_hash: u64, client: &Connected, now_ms: u64) {
         let key = pair_key(topic_hash, client.id());
         self.stats.readers.count(key, now_ms, |_| {});
+    }
+
+    #[inline]
+    pub(super) fn add_zone_read(&self, now_ms: u64) {
+        self.stats.last_zone_read_ms.store(now_ms, Relaxed);
     }
 
     /// Counts a route request for an absent topic.

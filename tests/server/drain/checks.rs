@@ -36,7 +36,8 @@ fn last_broker_of_a_zone_needs_force() {
         let request = broker.register(1, &["t", broker.name]);
         assert_eq!(peer.ask(&request.with("__ZONE_NAME", zone)).code, 0);
     }
-    let reason = "for producers in zone east, these topics would have no writable queue: t.";
+    let reason =
+        "for producers in zone east, these topics would have no writable queue:\n  on ba: t\n";
     assert_ended(&run("drain ba", &[&server]), 1, &[reason]);
     assert_ended(&run("drain bb", &[&server]), 0, &[]);
     assert_ended(&run("drain bc", &[&server]), 1, &["in zone WEST"]);
@@ -63,7 +64,7 @@ fn command_and_page_agree_on_the_topics_that_count_and_name_those_of_users_first
     broker.ask(&BROKER.register(2, &written));
     let list = ": orders, BenchmarkTest, RMQ_SYS_TRACE_TOPIC";
     let refused = run("drain ba", &[&site.server]);
-    assert_ended(&refused, 1, &[&format!("{list}, TBW102.")]);
+    assert_ended(&refused, 1, &[&format!("{list}, TBW102\n")]);
     broker.ask(&put_kv(MARKS, "ba", "readonly"));
     let problems = site.json("/status")["problems"].to_string();
     assert!(
@@ -82,7 +83,11 @@ fn hiding_the_only_broker_of_an_ordered_topic_needs_force() {
         0,
         &["not drained: t."],
     );
-    assert_ended(&run("drain ba --hide", &[&server]), 1, &["queue: t."]);
+    assert_ended(
+        &run("drain ba --hide", &[&server]),
+        1,
+        &["queue:\n  on ba: t\n"],
+    );
 }
 
 #[test]
@@ -180,7 +185,11 @@ fn ordered_topics_of_the_broker_must_each_be_accepted() {
     assert_eq!(first.ask(&BROKER.register_body(topics)).code, 0);
     for (options, topics) in [("", "fifo, flag"), (" --accept flag,plain", "fifo")] {
         let refused = run(&format!("drain ba{options}"), &[&server]);
-        assert_ended(&refused, 1, &[&format!("queues: {topics}. "), "--accept"]);
+        assert_ended(
+            &refused,
+            1,
+            &[&format!("queues:\n  on ba: {topics}\n"), "--accept"],
+        );
         assert_eq!(perms(&mut server.connect(), "fifo"), "ba=6 bb=6");
     }
     for option in ["--accept fifo --accept flag", "--force", "--hide"] {
@@ -197,7 +206,7 @@ fn accepted_topic_may_lose_its_last_writable_queue() {
     let server = Server::start();
     let _broker = register(server.connect(), BROKER, &["lonely", "unused"]);
     let refused = run("drain ba --accept unused", &[&server]);
-    assert_ended(&refused, 1, &["no writable queue: lonely."]);
+    assert_ended(&refused, 1, &["no writable queue:\n  on ba: lonely\n"]);
     let accepted = run("drain ba --accept unused,lonely", &[&server]);
     assert_ended(&accepted, 0, &["no writable queue now: lonely, unused"]);
 }

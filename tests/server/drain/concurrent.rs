@@ -78,7 +78,7 @@ fn conflict_at_one_server_restores_the_earlier_state_of_each() {
     assert_ended(
         &run(&line, &[plain, drained]),
         1,
-        &["was undone", "no writable queue: t."],
+        &["was undone", "no writable queue:\n  on ba: t\n"],
     );
     assert_eq!(
         servers.each_ref().map(|it| perms(&mut it.connect(), "t")),

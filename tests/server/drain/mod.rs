@@ -4,6 +4,7 @@ mod checks;
 mod concurrent;
 mod delayed;
 mod leases;
+mod rack;
 mod scene;
 mod several;
 mod undrain;
@@ -141,11 +142,19 @@ fn last_writable_queue_needs_force() {
     let _one = register(servers[1].connect(), BROKER, &["t", "\u{1b}[2J"]);
     // Only the second server has a reason to refuse.
     let refused = run("drain ba", &servers.each_ref());
-    assert_ended(&refused, 1, &["no writable queue: \\u{1b}[2J, t."]);
+    assert_ended(
+        &refused,
+        1,
+        &["no writable queue:\n  on ba: \\u{1b}[2J, t\n"],
+    );
     assert_eq!(perms(&mut servers[0].connect(), "t"), "ba=6 bb=6");
 
     assert_ended(&run("drain ba", &[&servers[0]]), 0, &[]);
-    assert_ended(&run("drain bb", &[&servers[0]]), 1, &["queue: t."]);
+    assert_ended(
+        &run("drain bb", &[&servers[0]]),
+        1,
+        &["queue:\n  on bb: t\n"],
+    );
     let forced = run("drain bb --force", &[&servers[0]]);
     assert_ended(&forced, 0, &["no writable queue now: t"]);
     assert_eq!(perms(&mut servers[0].connect(), "t"), "ba=4 bb=4");
@@ -179,7 +188,7 @@ fn ordered_and_static_topics_are_named_as_not_drained() {
     assert_ended(
         &run("drain ba", &[&server]),
         1,
-        &["cannot be drained", "ba: static, t."],
+        &["cannot be drained", "on ba: static, t\n"],
     );
     assert_ended(
         &run("drain ba --accept static,t", &[&server]),

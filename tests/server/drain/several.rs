@@ -29,7 +29,11 @@ fn register_three(server: &Server) -> [Peer; 3] {
 fn names_are_checked_together_and_a_refusal_changes_nothing() {
     let server = Server::start();
     let (_brokers, mut client) = (register_three(&server), server.connect());
-    assert_ended(&run("drain ba,bb", &[&server]), 1, &["queue: pair."]);
+    assert_ended(
+        &run("drain ba,bb", &[&server]),
+        1,
+        &["queue:\n  on ba, bb: pair\n"],
+    );
     assert_ended(&run("drain ba,bx", &[&server]), 1, &["named bx; did you"]);
     assert_ended(&run("drain bx by ba", &[&server]), 1, &["named bx, by;"]);
     assert_ended(&run("drain , --force", &[&server]), 255, &["no broker"]);
@@ -90,7 +94,11 @@ fn earlier_drain_of_one_name_does_not_excuse_the_ordered_topics_of_another() {
         0
     );
     assert_ended(&run("drain bc", &[&server]), 0, &[]);
-    assert_ended(&run("drain bc,bd", &[&server]), 1, &["other queues: t."]);
+    assert_ended(
+        &run("drain bc,bd", &[&server]),
+        1,
+        &["other queues:\n  on bd: t\n"],
+    );
 }
 
 #[test]
@@ -112,7 +120,11 @@ fn conflict_with_another_drain_undoes_all_names() {
 }
 
 /// Registers a master with the scene's topics. `state` gets the code of each request.
-fn add_master(peer: &mut Peer, name: &str, state: impl Fn(i64) -> State + Send + Sync + 'static) {
+pub(super) fn add_master(
+    peer: &mut Peer,
+    name: &str,
+    state: impl Fn(i64) -> State + Send + Sync + 'static,
+) {
     let master =
         listen(move |request, _| Some(respond(request, &state(request["code"].as_i64()?))));
     let addr = &master.to_string();

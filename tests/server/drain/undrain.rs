@@ -29,7 +29,11 @@ fn ordered_topic_that_is_writable_elsewhere_must_be_accepted() {
     let [mut peer, _second] = drained(&server, RETRIES);
     // `bb` has no drain, which does not make this a half-done undrain.
     for line in ["undrain ba", "undrain ba --accept plain", "undrain bb,ba"] {
-        assert_ended(&run(line, &[&server]), 1, &["queues: fifo. ", "--accept"]);
+        assert_ended(
+            &run(line, &[&server]),
+            1,
+            &["queues:\n  on ba: fifo\n", "--accept"],
+        );
         assert_eq!(perms(&mut peer, "fifo"), "ba=4 bb=6");
     }
     let accepted = run("undrain ba --accept fifo", &[&server]);
@@ -98,7 +102,7 @@ fn undrain_that_a_failed_wait_prints_works_as_printed() {
     assert_ended(
         &run("undrain ba", &[&scene.server]),
         1,
-        &["queues: orders."],
+        &["queues:\n  on ba: orders\n"],
     );
     let (_, command) = ended.stderr.split_once("with: namesrv ").unwrap();
     assert_ended(&run(command.trim(), &[]), 0, &["no longer drained"]);

@@ -18,7 +18,7 @@ fn refusal_names_the_messages_that_accept_would_give_up() {
     assert_ended(
         &refused(" --wait --accept %RETRY%flaky"),
         1,
-        &["queues: unread.", cost],
+        &["queues:\n  on ba: unread\n", cost],
     );
     for options in ["", " --wait --ignore-group SCHEDULE_CONSUMER"] {
         let ended = refused(options);

@@ -275,7 +275,11 @@ fn ordered_topics_that_only_the_master_knows_are_refused_before_the_drain() {
         ..IDLE
     });
     let refused = scene.wait("--client-poll 1ms");
-    assert_ended(&refused, 1, &["nothing was changed", "queues: orders."]);
+    assert_ended(
+        &refused,
+        1,
+        &["nothing was changed", "queues:\n  on ba: orders\n"],
+    );
     assert_eq!(perms(&mut scene.server.connect(), "orders"), "ba=6 bb=6");
     let accepted = scene.wait("--client-poll 1ms --accept orders");
     assert_ended(&accepted, 0, &["ordered topics: orders."]);

@@ -30,7 +30,11 @@ fn long_list_of_lacking_topics_hides_none_from_drain_and_why() {
     }
     let address = site.server.address;
     let refused = run(&format!("drain last {address}"));
-    assert_ended(&refused, 1, &["would have no writable queue: u. Create"]);
+    assert_ended(
+        &refused,
+        1,
+        &["would have no writable queue:\n  on last: u\n  Create"],
+    );
     let problems = site.json("/status")["problems"].to_string();
     for part in ["lacks 1100 topics", "and 1097 more", "lacks 2 topics"] {
         assert!(problems.contains(part), "{part}: {problems}");
@@ -60,8 +64,13 @@ fn drain_does_not_rely_on_a_master_whose_list_is_cut() {
         |options: &str, risks| run(&format!("drain a{options} {}", with_risks(&server, risks)));
     let lacking = json!({"affectedTopics": ["t"], "lackingTopics": {"b": long_names("x", 1000)}});
     let unchecked = json!({"affectedTopics": ["t"], "uncheckedMasters": ["a", "b"]});
-    let reason = "queue: t; these masters do not count, because they lack more topics than the server can list: b.";
-    assert_ended(&drain("", unchecked.clone()), 1, &[reason]);
+    let reason =
+        "these masters do not count, because they lack more topics than the server can list: b\n";
+    assert_ended(
+        &drain("", unchecked.clone()),
+        1,
+        &["queue:\n  on a: t\n", reason],
+    );
     assert_ended(&drain("", lacking), 0, &[]);
     assert_ended(&drain(" --force", unchecked), 0, &[]);
 }

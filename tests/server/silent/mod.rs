@@ -146,9 +146,10 @@ fn frozen_master_is_read_only_until_it_wakes_and_operators_see_that() {
     let drain = Home::new().run(&["drain", "bb", &site.server.address.to_string()]);
     assert!(
         drain.code == Some(1)
+            && drain.stderr.contains("writable queue:\n  on bb: t\n")
             && drain
                 .stderr
-                .contains("writable queue: t; silent masters cannot take over: ba."),
+                .contains("silent masters cannot take over: ba\n"),
         "{drain:?}"
     );
 

@@ -161,6 +161,9 @@ fn drain_does_not_advise_creating_a_topic_whose_other_broker_one_server_lacks() 
     assert_output(
         &ended,
         1,
-        &["no writable queue: t. The servers disagree", "namesrv diff"],
+        &[
+            "no writable queue: on a: t The servers disagree",
+            "namesrv diff",
+        ],
     );
 }

@@ -3,6 +3,7 @@
 //!
 //! The command polls in rounds. Each round looks up the masters at a NameServer, reads them (`reading`), decides on
 //! each (`decision`), and prints what has changed (`wording`). It ends when all are empty in the same round.
+//! A master that cannot be read never counts as empty, and does not end the wait for the others.
 
 mod decision;
 mod reading;
@@ -15,11 +16,12 @@ use std::time::{Duration, Instant};
 
 use self::decision::{Counts, History, Rules, State, Verdict, add_counts, decide};
 use self::reading::MasterState;
-use self::wording::{Wording, with_counts};
+use self::wording::{Wording, protected};
 use super::broker::read_client_view;
 use super::coverage::Unnamed;
 use super::master::{self, ask_server};
 use super::proxies::{self, CACHE_LIFETIME, DIRECT_POLL};
+use super::refusal::option;
 use super::survey::read_stored_drains;
 use super::{DrainSpec, RESPONSE_TIMEOUT, abbreviate, subject};
 use crate::cli::output::{print_error, print_line};
@@ -50,8 +52,24 @@ pub(crate) struct Wait<'a> {
 }
 
 impl Wait<'_> {
-    fn poll(&self) -> Duration {
+    pub(super) fn poll(&self) -> Duration {
         self.client_poll.unwrap_or(DIRECT_POLL)
+    }
+
+    /// The command line that gives these options.
+    pub(super) fn arguments(self) -> Vec<String> {
+        let mut words = vec!["--wait".to_owned()];
+        for (name, time) in [
+            ("--timeout", self.timeout),
+            ("--client-poll", self.client_poll),
+        ] {
+            if let Some(time) = time {
+                words.extend(option(name, &humantime::format_duration(time).to_string()));
+            }
+        }
+        let groups = self.ignored_groups.iter();
+        words.extend(groups.flat_map(|group| option("--ignore-group", group)));
+        words
     }
 
     /// Explains why the wait is longer with proxies.
@@ -86,6 +104,8 @@ struct Rounds {
     routes_at: Option<Instant>,
     /// One for each broker name.
     histories: Vec<History>,
+    /// For each broker name, the number of consecutive rounds in which its master could not be read.
+    failures: Vec<u32>,
     /// The values of `namesrvAddr` whose servers have shown the drain.
     checked_lists: BTreeSet<BTreeSet<String>>,
 }
@@ -98,7 +118,9 @@ struct Round {
     unfinished: Vec<String>,
     /// The broker names in [`State::Blocked`].
     blocked: Vec<String>,
-    /// Why masters could not be read.
+    /// The broker names whose masters could not be read. `verdict` is about the others.
+    unreadable: Vec<String>,
+    /// Why those masters could not be read.
     errors: Vec<String>,
     details_errors: BTreeSet<String>,
     /// The masters' values of `namesrvAddr`.
@@ -107,12 +129,18 @@ struct Round {
 }
 
 enum Outcome {
-    /// The wait is over. Contains the lines of the final report.
-    Finished(Vec<String>),
+    /// The wait is over. Contains the lines of the final report, and the names that it does not cover.
+    Finished(Vec<String>, Option<Unfinished>),
     /// The wait goes on. Contains the progress lines, and the reason for waiting.
     Pending(Vec<String>, String),
     /// Waiting is useless. Contains the reason.
     Failed(String),
+}
+
+/// The broker names that must not be stopped yet.
+struct Unfinished {
+    brokers: Vec<String>,
+    reason: String,
 }
 
 impl<'a> Waiter<'a> {
@@ -154,7 +182,7 @@ impl<'a> Waiter<'a> {
                 Err(error) => errors.push(error),
             }
         }
-        let mut parts = Vec::from_iter(with_counts(&unread, |topic| self.rules.protects(topic)));
+        let mut parts = Vec::from_iter(protected(&unread, &self.rules));
         if !errors.is_empty() {
             parts.push(format!("an unknown number, because {}", few(&errors)));
         }
@@ -168,17 +196,21 @@ impl<'a> Waiter<'a> {
 
     /// Waits until the drained brokers are idle and their consumers have caught up. Returns the exit code.
     pub(super) fn run(&self, undrain_command: &str) -> i32 {
-        let Err(reason) = self.wait() else {
+        let Err(Unfinished { brokers, reason }) = self.wait() else {
             return 0;
         };
         print_error(&format!(
             "{reason}. Do not stop {} yet: run this command again, or end the drain with: {undrain_command}",
-            abbreviate(self.brokers)
+            abbreviate(brokers)
         ));
         UNFINISHED
     }
 
-    fn wait(&self) -> Result<(), String> {
+    fn wait(&self) -> Result<(), Unfinished> {
+        let fail = |reason| {
+            let brokers = self.brokers.to_vec();
+            Err(Unfinished { brokers, reason })
+        };
         let poll = self.rules.poll;
         let pause = (poll / ROUNDS_PER_POLL).clamp(MIN_PAUSE, MAX_PAUSE);
         let timeout = self.options.timeout;
@@ -192,6 +224,7 @@ impl<'a> Waiter<'a> {
         let mut rounds = Rounds {
             routes_at: None,
             histories: Vec::from_fn(self.brokers.len(), |_| History::default()),
+            failures: vec![0; self.brokers.len()],
             checked_lists: BTreeSet::new(),
         };
         let (mut failures, mut shown) = (0, BTreeSet::<String>::new());
@@ -199,11 +232,11 @@ impl<'a> Waiter<'a> {
             let result = self.poll(deadline, &mut rounds);
             failures = if result.is_ok() { 0 } else { failures + 1 };
             let (lines, reason) = match result {
-                Ok(Outcome::Finished(lines)) => {
+                Ok(Outcome::Finished(lines, unfinished)) => {
                     lines.iter().for_each(|line| print_line(line));
-                    return Ok(());
+                    return unfinished.map_or(Ok(()), Err);
                 }
-                Ok(Outcome::Failed(reason)) => return Err(reason),
+                Ok(Outcome::Failed(reason)) => return fail(reason),
                 Ok(Outcome::Pending(lines, reason)) => (lines, reason),
                 Err(error) => (vec![error.to_string()], error.to_string()),
             };
@@ -212,16 +245,16 @@ impl<'a> Waiter<'a> {
             }
             shown = BTreeSet::from_iter(lines);
             if time_left().is_zero() {
-                return Err(format!("timed out, and the drain stays: {reason}"));
+                return fail(format!("timed out, and the drain stays: {reason}"));
             }
             if failures == MAX_FAILURES {
-                return Err(format!("gave up, and the drain stays: {reason}"));
+                return fail(format!("gave up, and the drain stays: {reason}"));
             }
             sleep(pause.min(time_left()));
         }
     }
 
-    /// Runs one round. An error means that a server or a master could not be read.
+    /// Runs one round. An error means that a server or all masters could not be read.
     fn poll(&self, deadline: Option<Instant>, rounds: &mut Rounds) -> io::Result<Outcome> {
         let began = Instant::now();
         // Unreachable NameServers can be skipped here, because `finish` checks them all again.
@@ -233,9 +266,11 @@ impl<'a> Waiter<'a> {
             Some(time) => time,
             None => *rounds.routes_at.insert(began + self.cache_time()?),
         };
-        let round = self.decide_on_masters(deadline, routes_at, &mut rounds.histories);
+        let round = self.decide_on_masters(deadline, routes_at, rounds);
+        let mut read = self.brokers.to_vec();
+        read.retain(|name| !round.unreadable.contains(name));
         let wording = Wording {
-            brokers: self.brokers,
+            brokers: &read,
             rules: &self.rules,
             verdict: &round.verdict,
         };
@@ -244,13 +279,21 @@ impl<'a> Waiter<'a> {
         if let Some(failure) = self.failure(&round, &wording, &unnamed) {
             return Ok(failure);
         }
-        if !round.errors.is_empty() {
+        if read.is_empty() {
             return Err(io::Error::other(few(&round.errors)));
         }
-        if round.verdict.state == State::Empty {
+        let may_return = rounds
+            .failures
+            .iter()
+            .any(|it| (1..MAX_FAILURES).contains(it));
+        if round.verdict.state == State::Empty && !may_return {
             return self.finish(&round, &wording);
         }
-        let (mut lines, mut reason) = (wording.progress(), wording.reason());
+        let mut lines = wording.progress();
+        let errors = (!round.errors.is_empty()).then(|| few(&round.errors));
+        lines.extend(errors.clone());
+        let own = (round.verdict.state != State::Empty).then(|| wording.reason());
+        let mut reason = Vec::from_iter(own.into_iter().chain(errors)).join("; ");
         let details = round.details_errors.first();
         lines.extend(details.map(|error| format!("some details cannot be read: {error}")));
         if let all @ 2.. = self.brokers.len() {
@@ -278,13 +321,17 @@ impl<'a> Waiter<'a> {
         &self,
         deadline: Option<Instant>,
         routes_at: Instant,
-        histories: &mut [History],
+        rounds: &mut Rounds,
     ) -> Round {
         let (mut round, results) = (Round::default(), self.read_masters(deadline));
-        for ((broker, history), result) in self.brokers.iter().zip(histories).zip(results) {
+        for (index, (broker, result)) in self.brokers.iter().zip(results).enumerate() {
+            let (history, failures) = (&mut rounds.histories[index], &mut rounds.failures[index]);
+            *failures = if result.is_ok() { 0 } else { *failures + 1 };
             let master = match result {
                 Ok(master) => master,
                 Err(error) => {
+                    round.unfinished.push(broker.clone());
+                    round.unreadable.push(broker.clone());
                     round.errors.push(error.to_string());
                     continue;
                 }
@@ -344,7 +391,14 @@ impl<'a> Waiter<'a> {
              on 4.x. Keep its store if you have any"
                 .to_owned(),
         );
-        Ok(Outcome::Finished(lines))
+        let unfinished = (!round.unreadable.is_empty()).then(|| Unfinished {
+            brokers: round.unreadable.clone(),
+            reason: format!(
+                "the other broker names are empty, but these may still have messages: {}",
+                abbreviate(&round.errors)
+            ),
+        });
+        Ok(Outcome::Finished(lines, unfinished))
     }
 
     /// Returns how long proxies can still serve the routes from before the drain.

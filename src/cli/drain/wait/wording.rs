@@ -64,7 +64,7 @@ impl Wording<'_> {
 
     /// Names the protected topics without a reader.
     pub(super) fn obstacle(&self) -> Option<String> {
-        let topics = with_counts(&self.verdict.unread, |topic| self.rules.protects(topic))?;
+        let topics = protected(&self.verdict.unread, self.rules)?;
         Some(format!(
             "{UNREAD}: {topics}. Consume them, or give them up with --accept TOPIC,... If the broker will \
              return with its store, add --ignore-group {SCHEDULE_GROUP}"
@@ -107,7 +107,7 @@ impl Wording<'_> {
             .into_iter()
             .chain(deferred);
         lines.extend(ignored.map(|line| format!("warning: ignored: {line}")));
-        let unread = with_counts(&verdict.unread, |_| true);
+        let unread = with_counts(&verdict.unread);
         lines.extend(unread.map(|topics| format!("warning: {UNREAD}: {topics}")));
         lines
     }
@@ -162,7 +162,7 @@ fn backlog_lines(backlog: &Backlog, is_wanted: impl Fn(&str) -> bool) -> Vec<Str
     let line = |(left, group, topics): &(u64, &String, &Counts)| {
         let (left, topics) = (
             count(*left as usize, "message", "messages"),
-            with_counts(topics, |_| true)?,
+            with_counts(topics)?,
         );
         Some(format!("group {group} has {left} left: {topics}"))
     };
@@ -174,9 +174,18 @@ fn backlog_lines(backlog: &Backlog, is_wanted: impl Fn(&str) -> bool) -> Vec<Str
     lines
 }
 
-/// Formats the wanted topics as `orders (20), refunds (3)`. Returns `None` if there are none.
-pub(super) fn with_counts(counts: &Counts, is_wanted: impl Fn(&str) -> bool) -> Option<String> {
-    let wanted = counts.iter().filter(|(topic, _)| is_wanted(topic));
-    let topics = Vec::from_iter(wanted.map(|(topic, count)| format!("{topic} ({count})")));
-    (!topics.is_empty()).then(|| abbreviate(topics))
+/// Formats the topics as `orders (20), refunds (3)`. Returns `None` if there are none.
+fn with_counts(counts: &Counts) -> Option<String> {
+    (!counts.is_empty()).then(|| abbreviate(counts.iter().map(with_count)))
+}
+
+/// Like [`with_counts`], for the protected topics. It leaves out none, because `--accept` needs them all.
+pub(super) fn protected(counts: &Counts, rules: &Rules<'_>) -> Option<String> {
+    let protected = counts.iter().filter(|(topic, _)| rules.protects(topic));
+    let topics = Vec::from_iter(protected.map(with_count));
+    (!topics.is_empty()).then(|| topics.join(", "))
+}
+
+fn with_count((topic, count): (&String, &u64)) -> String {
+    format!("{topic} ({count})")
 }
