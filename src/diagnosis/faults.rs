@@ -33,7 +33,11 @@ pub(super) type PageFaults = [Mask; Fault::ALL.len()];
 
 /// By page. Clones share the entries.
 #[derive(Clone, Default)]
-pub(crate) struct TopicFaults(Arc<BTreeMap<u32, PageFaults>>);
+pub(crate) struct TopicFaults {
+    faults: Arc<BTreeMap<u32, PageFaults>>,
+    /// Groups, each with the topics that its master lacks without proof. Only a master that lists a topic ends its outage.
+    presumed_lacks: Arc<BTreeMap<u32, Vec<(u32, Mask)>>>,
+}
 
 impl Fault {
     pub(crate) const ALL: [Self; 8] = [
@@ -71,7 +75,7 @@ impl Fault {
 
 impl TopicFaults {
     pub(super) fn of_page(&self, page: u32) -> PageFaults {
-        self.0.get(&page).copied().unwrap_or_default()
+        self.faults.get(&page).copied().unwrap_or_default()
     }
 
     pub(super) fn set_page(&mut self, page: u32, faults: PageFaults) {
@@ -79,9 +83,33 @@ impl TopicFaults {
             return;
         }
         match faults == PageFaults::default() {
-            true => Arc::make_mut(&mut self.0).remove(&page),
-            false => Arc::make_mut(&mut self.0).insert(page, faults),
+            true => Arc::make_mut(&mut self.faults).remove(&page),
+            false => Arc::make_mut(&mut self.faults).insert(page, faults),
         };
+    }
+
+    /// Replaces what is presumed of the `examined` topics of a page.
+    pub(super) fn presume_lacks(&mut self, page: u32, examined: Mask, lacks: BTreeMap<u32, Mask>) {
+        let mut all = self.presumed_lacks.get(&page).cloned().unwrap_or_default();
+        if all.is_empty() && lacks.is_empty() {
+            return;
+        }
+        all.iter_mut().for_each(|(_, topics)| *topics &= !examined);
+        all.retain(|(_, topics)| *topics != 0);
+        all.extend(lacks);
+        match all.is_empty() {
+            true => Arc::make_mut(&mut self.presumed_lacks).remove(&page),
+            false => Arc::make_mut(&mut self.presumed_lacks).insert(page, all),
+        };
+    }
+
+    pub(super) fn presumes_lack(&self, group: u32, topic: u32) -> bool {
+        let mut lacks = self
+            .presumed_lacks
+            .get(&page_of(topic))
+            .into_iter()
+            .flatten();
+        lacks.any(|it| it.0 == group && it.1 & bit_of(topic) != 0)
     }
 
     pub(crate) fn has(&self, fault: Fault, topic: u32) -> bool {
@@ -102,7 +130,7 @@ impl TopicFaults {
         let (mut names, pace) = (Vec::new(), Pace::default());
         for fault in wanted {
             let start = names.len();
-            for (page, faults) in self.0.iter() {
+            for (page, faults) in self.faults.iter() {
                 let ids = ids_of(*page, faults[*fault as usize]);
                 names.extend(ids.filter_map(|id| snapshot.topic_name(id)));
                 pace.step(WALK_UNITS).await;

@@ -91,9 +91,15 @@ pub(crate) fn latest_lines(record: &Record) -> Vec<Line> {
         .filter(|it| it.incident.is_logged)
         .take(MAX_EVENTS)
     {
-        let opening = (it.incident.began, it.kind, &it.name, &it.incident, None);
+        let opening = (it.incident.began, it.kind, &it.name, &*it.incident, None);
         events.extend((it.incident.code != UNKNOWN).then_some(opening));
-        events.push((it.end.time, it.kind, &it.name, &it.incident, Some(&it.end)));
+        events.push((
+            it.end.time,
+            it.kind,
+            &it.name,
+            &*it.incident,
+            Some(&*it.end),
+        ));
     }
     events.sort_by_key(|it| (it.0, it.4.is_some(), it.2));
     let mut lines = IncidentLines::default();

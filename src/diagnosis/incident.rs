@@ -18,11 +18,8 @@ pub(crate) const TOPIC_REMOVED: &str = "TOPIC_REMOVED";
 pub(crate) const TOPIC_ABSENT: &str = "TOPIC_ABSENT";
 /// The subject has failed so often that its further incidents are only counted.
 pub(crate) const FLAPPING: &str = "FLAPPING";
-/// The server did not run, so it knows nothing of this time.
+/// The record lacks incidents of this time, because the server did not run or has evicted them.
 pub(crate) const UNKNOWN: &str = "UNKNOWN";
-
-/// The cause of an outage at a master that lacks the topic.
-pub(crate) const LACKS: &str = "the master does not have them";
 
 /// The kind of a subject. A broker is a broker name with an [`Incident::addr`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -32,7 +29,7 @@ pub(crate) enum Kind {
     Topic,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Incident {
     pub(crate) code: Cow<'static, str>,
     pub(crate) addr: Option<Name>,
@@ -41,7 +38,8 @@ pub(crate) struct Incident {
     /// Set if producers cannot write to a topic. One outage can have several incidents, such as a late master
     /// and then a lost route. This is when the first of them began.
     pub(crate) outage_began: Option<i64>,
-    /// Whether the server has found it at its start, so that it may have begun earlier.
+    /// Whether it may have begun earlier: the server has found it at its start, or a topic's brokers have changed while
+    /// one of them was silent.
     pub(crate) may_be_older: bool,
     /// The number of topics that it stands for, because their names did not fit. For [`FLAPPING`], the number of
     /// incidents.
@@ -49,17 +47,33 @@ pub(crate) struct Incident {
     pub(crate) is_logged: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Cause {
     Text(Cow<'static, str>),
     /// The topic's queues at this broker name take no messages.
-    Blocked(Name, Cow<'static, str>),
+    Blocked(Name, Blockage),
     /// The topic's last queues, or its last writable ones, were removed at this time.
     Gone(Fate, i64),
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) enum Blockage {
+    /// The route has the queues, but their master does not.
+    Lacked,
+    Silent,
+    NoMaster,
+    Drained,
+    ReadOnly,
+    NoWriteQueues,
+    /// An `orderTopicConf` or a static mapping leads to no queue that exists.
+    NoQueue,
+    /// It leads to some queues that do not exist.
+    SomeQueues,
+    Unread,
+}
+
 /// How queues have left the tables. The names are broker names.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Fate {
     BrokerLeft(Name, Departure),
     /// With the sender of the request, once that is known.
@@ -69,7 +83,7 @@ pub(crate) enum Fate {
 }
 
 /// How a broker left.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Departure {
     ConnectionClosed,
     Expired,
@@ -79,7 +93,7 @@ pub(crate) enum Departure {
     Conflict,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Ending {
     /// With the broker name that takes a topic's messages again.
     Recovered(Option<Name>),
@@ -94,7 +108,7 @@ pub(crate) enum Ending {
     Unseen,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct End {
     pub(crate) time: i64,
     pub(crate) how: Ending,
@@ -162,12 +176,13 @@ impl Cause {
     }
 
     pub(crate) fn is_lack(&self) -> bool {
-        matches!(self, Self::Blocked(_, why) if why == LACKS)
+        matches!(self, Self::Blocked(_, Blockage::Lacked))
     }
 
     pub(crate) fn text(&self) -> Cow<'_, str> {
         Cow::Borrowed(match self {
-            Self::Text(text) | Self::Blocked(_, text) => text,
+            Self::Text(text) => text,
+            Self::Blocked(_, blockage) => blockage.phrase(),
             Self::Gone(Fate::BrokerLeft(_, departure), _) => {
                 return format!("the broker has left: {}", departure.phrase()).into();
             }
@@ -181,10 +196,27 @@ impl Cause {
 
     pub(crate) fn text_bytes(&self) -> usize {
         let own = match self {
-            Self::Text(text) | Self::Blocked(_, text) => text.len(),
+            Self::Text(text) => text.len(),
+            Self::Blocked(..) => 0,
             Self::Gone(fate, _) => fate.deleted_by().map_or(0, str::len),
         };
         own + self.broker_name().map_or(0, |name| name.len())
+    }
+}
+
+impl Blockage {
+    fn phrase(self) -> &'static str {
+        match self {
+            Self::Lacked => "the master does not have them",
+            Self::Silent => "the master is silent",
+            Self::NoMaster => "the broker has no master",
+            Self::Drained => "the broker is drained",
+            Self::ReadOnly => "the queues lack the write permission",
+            Self::NoWriteQueues => "the broker has no write queues of them",
+            Self::NoQueue => "producers choose no queue that exists; run namesrv why",
+            Self::SomeQueues => "sends to some queues fail",
+            Self::Unread => "it has more write queues than readable ones",
+        }
     }
 }
 

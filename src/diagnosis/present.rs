@@ -28,6 +28,10 @@ use crate::wire::model::MASTER_ID;
 #[derive(Default)]
 pub(crate) struct Facts {
     pub(crate) up_ms: u64,
+    /// The server may have missed heartbeats after this time, as in a stall that the writer has yet to notice.
+    pub(crate) listened_until_ms: Option<u64>,
+    /// The memory that the past must free, before the server gets near its limit.
+    pub(crate) excess_bytes: usize,
     pub(crate) not_ready: Option<&'static str>,
     /// The failed checks of its resources, its files and its clients.
     pub(crate) own: Findings,
@@ -112,24 +116,26 @@ impl Present {
         (self.failed_before_start).contains(&(entry.addr.clone(), check.code.into()))
     }
 
+    /// The broker's silence, without the time in which this server could not have heard it.
+    pub(super) fn silent_ms(&self, entry: &LiveEntry) -> u64 {
+        let until_ms = self.facts.listened_until_ms.unwrap_or(u64::MAX);
+        entry.live.unexcused_ms(until_ms.min(self.now.mono_ms))
+    }
+
     pub(crate) fn is_late(&self, entry: &LiveEntry) -> bool {
-        entry.is_late(self.now.mono_ms) && self.has_had_time(BROKER_LATE, entry)
+        self.silent_ms(entry) > entry.late_ms() && self.has_had_time(BROKER_LATE, entry)
     }
 
     pub(super) fn is_overdue(&self, entry: &LiveEntry) -> bool {
-        entry.live.silent_ms(self.now.mono_ms) > OVERDUE_MS
-            && self.has_had_time(MASTER_OVERDUE, entry)
+        self.silent_ms(entry) > OVERDUE_MS && self.has_had_time(MASTER_OVERDUE, entry)
     }
 
     /// The route of a topic, as producers of this zone get it.
     pub(crate) fn route_of(&self, topic: &str, id: u32, zone: Option<&str>) -> Route<'_> {
         let mut route = route_of(&self.snapshot, topic, id, zone);
-        // During an outage, a master that returns lacks the topic until it lists it. The snapshot waits for proof.
-        if self.faults.is_unwritable(id) {
-            route
-                .holders
-                .iter_mut()
-                .for_each(|it| it.lacks_topic = true);
+        for holder in &mut route.holders {
+            let group = self.snapshot.group_id(holder.name);
+            holder.lacks_topic |= group.is_some_and(|it| self.faults.presumes_lack(it, id));
         }
         route
     }

@@ -205,7 +205,7 @@ impl Load {
     }
 
     /// Memory usage with no request in flight.
-    fn baseline_bytes(&self) -> usize {
+    pub(crate) fn baseline_bytes(&self) -> usize {
         let base = self.gauge.base_bytes.load(Relaxed);
         self.connection_bytes().saturating_add_signed(base)
     }

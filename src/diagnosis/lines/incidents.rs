@@ -119,7 +119,8 @@ fn describe(incident: &Incident, began: i64, end: Option<&End>) -> Line {
         (_, Some(_)) => "health check passed",
     };
     let mut details = Vec::new();
-    if message.starts_with("health check") {
+    let is_of_check = !is_outage || how == Some(&Ending::Superseded);
+    if is_of_check && ![UNKNOWN, FLAPPING].contains(&&*incident.code) {
         details.push(("check", incident.code.clone()));
         details.push(("severity", Cow::Borrowed(incident.severity().into())));
     }

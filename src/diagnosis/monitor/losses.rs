@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use super::Item;
+use super::dating::Beginning;
 use super::topics::{Topics, close_others};
 use super::watches::Marks as _;
 use crate::diagnosis::checks::table::TOPIC_LOST;
@@ -145,7 +146,7 @@ impl<'a> Losses<'a> {
                 topics.note_bereft(topic.id, Cause::Gone(fate.clone(), time));
                 continue;
             }
-            let began = since.max(topics.remove(topic.id));
+            let began = Beginning::after(since, topics.remove(topic.id));
             if fate != Fate::Deleted(None) {
                 unnamed += usize::from(!self.lose(&topic.name, &fate, time, began));
             } else if !self.delete(time, &topic.name) && self.is_application(&topic.name) {
@@ -153,19 +154,11 @@ impl<'a> Losses<'a> {
             }
         }
         if unnamed > 0 && matches!(fate, Fate::BrokerLeft(..)) {
-            let known = self
-                .record
-                .open
-                .gap_of(&broker_name)
-                .map_or(0, |it| it.count);
-            let gap = Incident::outage(TOPIC_LOST.code, Cause::Gone(fate, time), since);
-            self.record.count_topics(
-                &broker_name,
-                Incident {
-                    count: known + unnamed,
-                    ..gap
-                },
-            );
+            let gap = Incident {
+                count: unnamed,
+                ..Incident::outage(TOPIC_LOST.code, Cause::Gone(fate, time), since)
+            };
+            self.record.widen_gap(&broker_name, gap);
         }
     }
 
@@ -183,7 +176,7 @@ impl<'a> Losses<'a> {
     }
 
     /// Returns false if the topic is an application's, and does not fit.
-    fn lose(&mut self, topic: &Name, fate: &Fate, time: i64, began: i64) -> bool {
+    fn lose(&mut self, topic: &Name, fate: &Fate, time: i64, began: Beginning) -> bool {
         let (cause, is_application) = (Cause::Gone(fate.clone(), time), self.is_application(topic));
         let how = if is_application {
             Ending::Recovered(None)
@@ -201,9 +194,7 @@ impl<'a> Losses<'a> {
             TOPIC_REMOVED
         };
         let fits = match is_application {
-            true => {
-                (self.record).continue_outage(topic, Incident::outage(code, cause, began), time)
-            }
+            true => (self.record).continue_outage(topic, began.of(code, cause), time),
             false => {
                 (self.record).open(Kind::Topic, topic, Incident::new(TOPIC_ABSENT, cause, time))
             }
@@ -282,7 +273,7 @@ impl<'a> Losses<'a> {
                     .iter()
                     .for_each(|it| self.record.attribute_deletion(&topic, it));
             } else {
-                self.lose(&topic, &fate, time, time);
+                self.lose(&topic, &fate, time, Beginning::at(time));
             }
         }
         for (name, time) in gaps {

@@ -16,13 +16,15 @@ use std::mem::{replace, take};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::checks::table::TOPIC_LOST;
 use super::conflicts;
 use super::controller::report::Report;
-use super::incident::Kind;
+use super::incident::{Incident, Kind};
 use super::lines::Line;
 use super::lines::changes::ChangeLines;
 use super::present::{Facts, FailedBrokers, Present};
 use super::record::brokers::AbsentBroker;
+use super::record::clock::Start;
 use super::record::format::Saved;
 use super::record::{Forgotten, Record};
 use super::rejected::RejectedBrokers;
@@ -40,8 +42,8 @@ use watches::Watches;
 
 /// The record is searched for old entries this often.
 const EXPIRY_PERIOD_MS: i64 = 60_000;
-/// A longer time between two rounds shows that the server has not run.
-const STALL_MS: u64 = 30_000;
+/// A smaller difference between the two clocks may be due to the delay between their readings.
+const MIN_STEP_MS: i64 = 1000;
 
 /// What the monitor gets from other threads.
 pub(crate) enum Item {
@@ -79,7 +81,7 @@ pub(crate) struct Monitor {
     /// The hosts of the connections in conflicts. Finding one reads all clients.
     hosts: BTreeMap<u64, IpAddr>,
     failed_before_start: Arc<FailedBrokers>,
-    started: i64,
+    start: Start,
     last_round: Now,
     expired: i64,
 }
@@ -97,7 +99,10 @@ impl Monitor {
             controller: None,
             hosts: BTreeMap::new(),
             failed_before_start: Arc::default(),
-            started: now.wall_ms,
+            start: Start {
+                time: now.wall_ms,
+                last_ran: None,
+            },
             last_round: now,
             expired: i64::MIN,
         }
@@ -106,16 +111,20 @@ impl Monitor {
     /// Adds what the last process has recorded.
     pub(crate) fn restore(&mut self, mut saved: Saved, snapshot: &Snapshot) {
         let (time, topics, gaps) = (saved.time, take(&mut saved.topics), take(&mut saved.gaps));
-        self.record.unseen_since = Some(time.unwrap_or(self.started));
-        self.topics.known_since = time.unwrap_or(self.started).min(self.started);
+        self.start.last_ran = time;
+        self.record.unseen_since = Some(time.unwrap_or(self.start.time));
         self.record.restore(saved, snapshot);
         Losses::new(&mut self.record, snapshot).restore(topics, gaps);
         let names = self.record.open.of_kind(Kind::BrokerName).unordered();
-        let incidents = names.flat_map(|it| &it.incidents);
+        let incidents = names.flat_map(|it| &*it.incidents);
         let failed = incidents.filter_map(|it| Some((it.addr.clone()?, it.code.clone())));
         self.failed_before_start = Arc::new(failed.collect_tree());
-        if let Some(time) = time {
-            (self.record).add_unknown(time, self.started, "the server was down");
+        if let Some(mut time) = time {
+            if let Some(step) = self.start.first_step() {
+                self.record.follow_step(step);
+                time = step.apply(time);
+            }
+            (self.record).add_unknown(time, self.start.time, "the server was down");
         }
         (self.needs_full_pass, self.expired) = (true, i64::MIN);
     }
@@ -129,15 +138,9 @@ impl Monitor {
             now,
             host_of,
         } = round;
-        self.record.lines.cut();
-        let has_stalled = now.mono_ms > self.last_round.mono_ms + STALL_MS;
-        if has_stalled {
-            (self.record).add_unknown(
-                self.last_round.wall_ms,
-                now.wall_ms,
-                "the server has stalled",
-            );
-        }
+        self.follow_clock(now);
+        self.record.begin_round(now.wall_ms);
+        self.record.shed_past(facts.excess_bytes);
         let overlay_time = self.follow(items, &snapshot).unwrap_or(now.wall_ms);
         self.last_round = now;
         self.follow_orders(&snapshot, overlay_time);
@@ -158,10 +161,7 @@ impl Monitor {
             facts,
             now,
         };
-        // Heartbeats that have waited out a stall get until the next round.
-        if !has_stalled {
-            self.watches.find_due(&present, &mut self.names);
-        }
+        self.watches.find_due(&present, &mut self.names);
         self.locate_conflicts(&mut present, host_of);
         let of_server = self
             .names
@@ -172,6 +172,7 @@ impl Monitor {
         }
         self.names
             .examine(&mut present, &of_server, &mut self.record);
+        self.count_evicted(&present.snapshot);
         self.record.lines.cut();
         present
     }
@@ -226,6 +227,40 @@ impl Monitor {
         }
     }
 
+    fn follow_clock(&mut self, now: Now) {
+        let passed_ms = (now.mono_ms - self.last_round.mono_ms) as i64;
+        let ms = now.wall_ms - self.last_round.wall_ms - passed_ms;
+        if ms.abs() >= MIN_STEP_MS {
+            let step = self.start.step(ms);
+            self.last_round.wall_ms += ms;
+            self.record.follow_step(step);
+            self.watches.follow_step(step);
+            self.topics.follow_step(step);
+        }
+    }
+
+    /// Counts the topics that brokers have evicted from the record, like those that did not fit.
+    fn count_evicted(&mut self, snapshot: &Snapshot) {
+        while let evicted = self.record.take_evicted()
+            && !evicted.is_empty()
+        {
+            let mut lost = BTreeMap::<Name, Incident>::new();
+            for (topic, incident) in evicted {
+                if let Some(id) = snapshot.topic_id(&topic) {
+                    self.topics.count_evicted(id, incident);
+                } else if incident.code == TOPIC_LOST.code
+                    && let Some(name) = incident.cause.broker_name()
+                    && !snapshot.has_master(name)
+                {
+                    lost.entry(name.clone()).or_insert(incident).count += 1;
+                }
+            }
+            for (name, gap) in lost {
+                self.record.widen_gap(&name, gap);
+            }
+        }
+    }
+
     /// Applies the notes. Returns when the KV tables, the settings or the silent masters last changed.
     fn follow(&mut self, items: Vec<(i64, Item)>, snapshot: &Snapshot) -> Option<i64> {
         let (mut overlay_time, last_round) = (None, self.last_round.wall_ms);
@@ -252,6 +287,10 @@ impl Monitor {
                         losses.follow(time, *change, &mut self.topics, &mut self.changes);
                     }
                     Note::Mapping(topic) => self.topics.mark_named(&topic, snapshot, time),
+                    Note::Stalled { ms } => {
+                        let began = time.saturating_sub_unsigned(ms);
+                        (losses.record).add_unknown(began, time, "the server has stalled");
+                    }
                     Note::Overlay => overlay_time = Some(time),
                     Note::AbsentDeleted(topic) => losses.delete_absent(time, &topic),
                     Note::Unregistered { broker_name, addr } => {

@@ -5,12 +5,13 @@ use std::mem::take;
 
 use smallvec::SmallVec;
 
-use super::dating::Dates;
+use super::dating::Beginning;
 use super::verdict::{PageQueues, Topic};
 use super::watches::{Marks, Watches};
 use crate::diagnosis::faults::{Fault, PageFaults, TopicFaults};
 use crate::diagnosis::incident::{Cause, Ending, FLAPPING, Fate, Incident, Kind};
 use crate::diagnosis::record::Record;
+use crate::diagnosis::record::clock::Step;
 use crate::diagnosis::writable::is_listed;
 use crate::route::Name;
 use crate::route::read::purpose::Purpose;
@@ -25,8 +26,9 @@ pub(super) struct Topics {
     pub(super) faults: TopicFaults,
     /// By page. The marks are apart from the dates, because a large change writes each of them many times.
     marks: Vec<Mark>,
-    /// A page of topics without producers has none. Most topics of a large cluster are for retries.
-    dates: Vec<Option<Box<[Dates; PAGE_TOPICS as usize]>>>,
+    /// When the queues or the brokers of each topic last changed. A page of topics without producers has no dates.
+    /// Most topics of a large cluster are for retries.
+    dates: Vec<Option<Box<[i64; PAGE_TOPICS as usize]>>>,
     marked_pages: Vec<u32>,
     /// Why topics have lost their last writable queues since they were last examined, by id.
     newly_bereft: BTreeMap<u32, Cause>,
@@ -38,15 +40,22 @@ pub(super) struct Topics {
     has_new_counts: bool,
     /// When the last marked change happened.
     last_time: i64,
-    /// The server does not know which groups have served before this time, so it dates no outage back beyond it.
-    pub(super) known_since: i64,
 }
 
-/// The topics of a page that must be examined, and when the last change of one of them happened.
+/// The topics of a page that must be examined, and the time of their last mark.
 #[derive(Clone, Copy, Default)]
 struct Mark {
     topics: Mask,
     time: i64,
+    /// The same for those of them that have changed.
+    changed: Mask,
+    changed_at: i64,
+}
+
+impl Mark {
+    fn date_of(&self, id: u32) -> i64 {
+        self.changed_at * i64::from(self.changed & bit_of(id) != 0)
+    }
 }
 
 struct Counted {
@@ -57,6 +66,14 @@ struct Counted {
 
 impl Marks for Topics {
     fn mark(&mut self, page: u32, topics: Mask, time: i64) {
+        self.mark_found(page, topics, time);
+        if topics != 0 {
+            let mark = &mut self.marks[page as usize];
+            (mark.changed, mark.changed_at) = (mark.changed | topics, mark.changed_at.max(time));
+        }
+    }
+
+    fn mark_found(&mut self, page: u32, topics: Mask, time: i64) {
         if topics == 0 {
             return;
         }
@@ -68,7 +85,6 @@ impl Marks for Topics {
         let mark = &mut self.marks[page as usize];
         if mark.topics == 0 {
             self.marked_pages.push(page);
-            mark.time = time;
         }
         (mark.topics, mark.time) = (mark.topics | topics, mark.time.max(time));
         self.last_time = self.last_time.max(time);
@@ -93,7 +109,6 @@ impl Topics {
             counted: BTreeMap::new(),
             has_new_counts: false,
             last_time: now,
-            known_since: now,
         }
     }
 
@@ -114,6 +129,16 @@ impl Topics {
         }
     }
 
+    pub(super) fn follow_step(&mut self, step: Step) {
+        let dates = self.dates.iter_mut().flatten().flat_map(|it| &mut **it);
+        let marks = self.marks.iter_mut().filter(|it| it.topics != 0);
+        let times = dates.chain(marks.flat_map(|it| [&mut it.time, &mut it.changed_at]));
+        times
+            .chain([&mut self.last_time])
+            .for_each(|it| *it = step.apply(*it));
+        (self.counted.values_mut()).for_each(|it| step.move_incident(&mut it.incident));
+    }
+
     pub(super) fn mark_named(&mut self, topic: &str, snapshot: &Snapshot, time: i64) {
         if let Some(id) = snapshot.topic_id(topic) {
             self.mark(page_of(id), bit_of(id), time);
@@ -124,7 +149,7 @@ impl Topics {
         self.newly_bereft.insert(id, cause);
     }
 
-    /// Frees the id of a topic that has lost its route. Returns when a group last stopped taking its messages.
+    /// Frees the id of a topic that has lost its route. Returns when it last changed.
     pub(super) fn remove(&mut self, id: u32) -> i64 {
         let page = page_of(id);
         self.newly_bereft.remove(&id);
@@ -133,8 +158,8 @@ impl Topics {
             self.faults.of_page(page).map(|topics| topics & !bit_of(id)),
         );
         let dates = self.dates.get_mut(page as usize).and_then(Option::as_mut);
-        let dates = dates.map_or_default(|it| take(&mut it[(id % PAGE_TOPICS) as usize]));
-        dates.served_until.max(self.known_since)
+        let date = dates.map_or_default(|it| take(&mut it[(id % PAGE_TOPICS) as usize]));
+        date.max(self.marks.get(page as usize).map_or(0, |it| it.date_of(id)))
     }
 
     fn set_faults(&mut self, page: u32, faults: PageFaults) {
@@ -171,8 +196,8 @@ impl Topics {
         watches: &Watches,
         record: &mut Record,
     ) -> usize {
-        let mark = &mut self.marks[page as usize];
-        let (marked, time) = (take(&mut mark.topics), mark.time);
+        let mark = take(&mut self.marks[page as usize]);
+        let (marked, time) = (mark.topics, mark.time);
         let (mut named, mut wanted, mut listed) = (SmallVec::<_, 16>::new(), 0, 0);
         for (id, name) in ids_of(page, marked).filter_map(|id| Some((id, snapshot.topic_name(id)?)))
         {
@@ -187,12 +212,16 @@ impl Topics {
         let queues = PageQueues::read((page, wanted), listed, snapshot, watches);
         let old = self.faults.of_page(page);
         let mut new = old.map(|topics| topics & !marked);
+        let mut lacks = BTreeMap::<u32, Mask>::new();
         for (id, name) in named {
-            let topic = queues.topic(id, name, snapshot);
-            for fault in self.examine((id, name), topic, old, snapshot, record) {
+            let mut topic = queues.topic(id, name, snapshot);
+            for fault in self.examine((id, name), &mut topic, (old, mark), snapshot, record) {
                 new[fault as usize] |= bit_of(id);
             }
+            (topic.presumed_lacks())
+                .for_each(|group| *lacks.entry(group).or_default() |= bit_of(id));
         }
+        self.faults.presume_lacks(page, marked, lacks);
         self.set_faults(page, new);
         queues.work + 8 * marked.count_ones() as usize
     }
@@ -201,8 +230,8 @@ impl Topics {
     fn examine(
         &mut self,
         (id, name): (u32, &str),
-        mut topic: Topic<'_>,
-        old: PageFaults,
+        topic: &mut Topic<'_>,
+        (old, mark): (PageFaults, Mark),
         snapshot: &Snapshot,
         record: &mut Record,
     ) -> SmallVec<Fault, 3> {
@@ -212,14 +241,14 @@ impl Topics {
         topic.had_outage =
             outage.is_some() || Fault::ALL.into_iter().any(|it| it.is_outage() && had(it));
         topic.last_cause = outage.map(|it| it.cause.clone());
-        let page = page_of(id) as usize;
-        let (time, dates) = (
-            self.marks[page].time,
-            &mut self.dates[page].get_or_insert_default()[(id % PAGE_TOPICS) as usize],
-        );
-        let service = topic.service(dates);
-        let served_until =
-            (dates.follow(service.serving, service.stopped, time)).max(self.known_since);
+        let dates = self.dates[page_of(id) as usize].get_or_insert_default();
+        let date = &mut dates[(id % PAGE_TOPICS) as usize];
+        *date = mark.date_of(id).max(*date);
+        let (service, time) = (topic.service(), mark.time);
+        let began = match service.has_new_stop {
+            true => Beginning::after(service.stopped_at, *date),
+            false => Beginning::at(time),
+        };
         let bereft = self
             .newly_bereft
             .remove(&id)
@@ -259,10 +288,7 @@ impl Topics {
             let cause = cause.unwrap_or_else(|| topic.cause_of(fault));
             let (name, code) = (Name::from(name), fault.code());
             let incident = match fault.is_outage() {
-                true => Incident {
-                    may_be_older: served_until == self.known_since,
-                    ..Incident::outage(code, cause, served_until)
-                },
+                true => began.of(code, cause),
                 false => Incident::new(code, cause, time),
             };
             let fits = match fault.is_outage() {
@@ -274,6 +300,12 @@ impl Topics {
             }
         }
         faults
+    }
+
+    pub(super) fn count_evicted(&mut self, id: u32, incident: Incident) {
+        if let Some(fault) = Fault::ALL.iter().find(|it| it.code() == incident.code) {
+            self.count(id, fault.code(), incident);
+        }
     }
 
     fn count(&mut self, id: u32, code: &'static str, mut incident: Incident) {

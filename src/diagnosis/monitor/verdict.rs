@@ -2,10 +2,9 @@
 
 use smallvec::SmallVec;
 
-use super::dating::{Dates, Groups, Stopped};
 use super::watches::{Silence, Watch, Watches};
 use crate::diagnosis::faults::Fault;
-use crate::diagnosis::incident::{Cause, LACKS};
+use crate::diagnosis::incident::{Blockage, Cause};
 use crate::diagnosis::writable::choice::{Choice, Holder, Obstacle, Rule};
 use crate::diagnosis::writable::route_of;
 use crate::route::Name;
@@ -52,9 +51,11 @@ pub(super) struct Topic<'a> {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Service<'a> {
     /// Those that really take them, and the one that has changed last.
-    pub(super) serving: Groups,
+    serving: usize,
     pub(super) newest: Option<&'a Watch>,
-    pub(super) stopped: Stopped,
+    /// When the last of the others stopped, and whether the monitor has only just found out about one of them.
+    pub(super) stopped_at: i64,
+    pub(super) has_new_stop: bool,
     /// Those that may take them. They have not listed the topic yet, but may do so in their next part.
     unproven: usize,
     suspects: usize,
@@ -63,7 +64,7 @@ pub(super) struct Service<'a> {
 
 impl<'a> Service<'a> {
     fn add_serving(&mut self, queues: &Queues<'a>) {
-        self.serving.add(queues.group);
+        self.serving += 1;
         let newer = self.newest.filter(|it| it.changed >= queues.watch.changed);
         self.newest = newer.or(Some(queues.watch));
     }
@@ -180,7 +181,7 @@ impl<'a> Topic<'a> {
         }
     }
 
-    pub(super) fn service(&self, dates: &Dates) -> Service<'a> {
+    pub(super) fn service(&self) -> Service<'a> {
         let mut service = self.sound;
         for queues in self.queues.iter().filter(|it| self.chosen(it).is_ok()) {
             let (watch, has_listed) = (queues.watch, !self.is_in(&queues.watch.never_listed));
@@ -203,19 +204,15 @@ impl<'a> Topic<'a> {
                     continue;
                 }
             };
-            if is_new {
-                service.stopped.newly.add(queues.group);
-            }
-            if let Some(since) = since.filter(|it| !dates.has_never_served(queues.group, *it)) {
-                service.stopped.since = service.stopped.since.max(since);
-            }
+            service.has_new_stop |= is_new;
+            service.stopped_at = service.stopped_at.max(since.unwrap_or_default());
         }
         service
     }
 
     /// Whether any queues are writable as they are registered.
     pub(super) fn has_writable_queues(&self) -> bool {
-        self.sound.serving.count > 0 || self.queues.iter().any(|it| it.holder.queues.is_writable())
+        self.sound.serving > 0 || self.queues.iter().any(|it| it.holder.queues.is_writable())
     }
 
     /// `is_bereft` tells that the topic's writable queues have left with a broker name that still has no master.
@@ -226,7 +223,7 @@ impl<'a> Topic<'a> {
         snapshot: &Snapshot,
     ) -> SmallVec<Fault, 3> {
         let mut faults = SmallVec::new();
-        let responding = usize::from(service.serving.count) + service.unproven;
+        let responding = service.serving + service.unproven;
         let is_writable = responding + service.suspects + service.late > 0;
         let fails_partly = is_writable
             && self
@@ -254,7 +251,7 @@ impl<'a> Topic<'a> {
         });
         faults.extend(fails_partly.then_some(Fault::PartlyWritable));
         if has_unread_queues && is_application {
-            let is_readable = self.sound.serving.count > 0
+            let is_readable = self.sound.serving > 0
                 || self.queues.iter().any(|it| it.holder.readable_queues() > 0);
             faults.push(if is_readable {
                 Fault::Unread
@@ -290,16 +287,22 @@ impl<'a> Topic<'a> {
         })
     }
 
-    fn why_blocked(&self, queues: &Queues<'_>) -> &'static str {
+    fn why_blocked(&self, queues: &Queues<'_>) -> Blockage {
         match self.chosen(queues) {
-            Ok(_) if self.lacks(queues) => LACKS,
-            Ok(_) => "the master is silent",
-            Err(Obstacle::NoMaster) => "the broker has no master",
-            Err(Obstacle::Drained | Obstacle::Hidden) => "the broker is drained",
-            Err(Obstacle::ReadOnly) => "the queues lack the write permission",
-            Err(Obstacle::NoWriteQueues) => "the broker has no write queues of them",
-            Err(_) => "producers choose no queue that exists; run namesrv why",
+            Ok(_) if self.lacks(queues) => Blockage::Lacked,
+            Ok(_) => Blockage::Silent,
+            Err(Obstacle::NoMaster) => Blockage::NoMaster,
+            Err(Obstacle::Drained | Obstacle::Hidden) => Blockage::Drained,
+            Err(Obstacle::ReadOnly) => Blockage::ReadOnly,
+            Err(Obstacle::NoWriteQueues) => Blockage::NoWriteQueues,
+            Err(_) => Blockage::NoQueue,
         }
+    }
+
+    /// The groups whose master lacks the topic, although the snapshot has no proof of that yet.
+    pub(super) fn presumed_lacks(&self) -> impl Iterator<Item = u32> {
+        let is_presumed = |it: &&&Queues<'_>| self.lacks(it) && !self.is_in(&it.watch.lacking);
+        self.queues.iter().filter(is_presumed).map(|it| it.group)
     }
 
     /// Whether the broker name that an outage blames still has that obstacle.
@@ -309,26 +312,21 @@ impl<'a> Topic<'a> {
         };
         self.queues
             .iter()
-            .any(|it| it.watch.name == *name && self.why_blocked(it) == why)
+            .any(|it| it.watch.name == *name && self.why_blocked(it) == *why)
     }
 
     /// An outage blames the group that was the last to change.
     pub(super) fn cause_of(&self, fault: Fault) -> Cause {
-        let blocked = |name: &Name, why: &'static str| Cause::Blocked(name.clone(), why.into());
+        let blocked = |name: &Name, why| Cause::Blocked(name.clone(), why);
         let cause = match fault {
             Fault::PartlyWritable => {
                 let mut targets = self.choice.iter().flat_map(|it| &it.targets);
                 let failing = targets.find(|(_, it)| it.writable < it.chosen);
-                failing.map(|(name, _)| blocked(&Name::from(*name), "sends to some queues fail"))
+                failing.map(|(name, _)| blocked(&Name::from(*name), Blockage::SomeQueues))
             }
             Fault::Unread | Fault::WriteOnly => {
                 let unread = self.unread_queues();
-                unread.map(|it| {
-                    blocked(
-                        &it.watch.name,
-                        "it has more write queues than readable ones",
-                    )
-                })
+                unread.map(|it| blocked(&it.watch.name, Blockage::Unread))
             }
             _ => {
                 let is_silence = matches!(fault, Fault::Silent | Fault::Late);

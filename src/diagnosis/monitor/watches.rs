@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 use super::brokers::{Change, Names};
 use crate::diagnosis::checks::table::MASTER_LACKS_TOPICS;
 use crate::diagnosis::present::Present;
+use crate::diagnosis::record::clock::Step;
 use crate::route::Name;
 use crate::route::kv::drain::Drain;
 use crate::route::liveness::Live;
@@ -71,7 +72,10 @@ pub(super) enum Silence {
 
 /// Takes the topics that must be examined.
 pub(super) trait Marks {
+    /// The queues of these topics, or their brokers, have changed at `time`.
     fn mark(&mut self, page: u32, topics: Mask, time: i64);
+    /// Nothing has changed at `time`, but a master has turned out to be silent, or to lack these topics.
+    fn mark_found(&mut self, page: u32, topics: Mask, time: i64);
     /// Called if a group has a master again.
     fn mark_bereft(&mut self, time: i64);
 }
@@ -101,6 +105,18 @@ impl Watches {
     pub(super) fn sharing_addresses(&self) -> impl Iterator<Item = u32> {
         let all = (0..).zip(&self.all);
         all.filter_map(|(id, watch)| watch.as_ref()?.shares_address.then_some(id))
+    }
+
+    pub(super) fn follow_step(&mut self, step: Step) {
+        for watch in self.all.iter_mut().flatten() {
+            for time in [
+                &mut watch.silent_since,
+                &mut watch.lacking_since,
+                &mut watch.changed,
+            ] {
+                *time = step.apply(*time);
+            }
+        }
     }
 
     pub(super) fn find_due(&mut self, present: &Present, names: &mut Names) {
@@ -146,8 +162,22 @@ impl Watches {
             topics.mark_bereft(change.time);
         }
         let is_changed = old.as_ref().is_none_or(|it| it.service != new.service);
+        let is_only_silent = old.as_ref().is_some_and(|old| {
+            let silence = new.service.silence;
+            silence.is_some()
+                && new.service
+                    == Service {
+                        silence,
+                        ..old.service
+                    }
+        });
         if is_changed {
-            (snapshot.rows_of(id)).for_each(|(page, own, _)| topics.mark(page, own, change.since));
+            snapshot
+                .rows_of(id)
+                .for_each(|(page, own, _)| match is_only_silent {
+                    true => topics.mark_found(page, own, change.since),
+                    false => topics.mark(page, own, change.since),
+                });
         }
         let old = old.unwrap_or_default();
         if old.service.silence.is_some() {
@@ -165,7 +195,8 @@ impl Watches {
         }
         let mut has_other_lacks = false;
         for (page, had, has) in differences(&old.lacking, &new.lacking) {
-            topics.mark(page, had ^ has, change.time);
+            topics.mark(page, had & !has, change.time);
+            topics.mark_found(page, has & !had, change.time);
             new.newly_lacking.insert(page, has & !had);
             has_other_lacks = true;
         }
@@ -239,7 +270,7 @@ impl Watch {
         // Read first, so that a sign which arrives meanwhile causes another round.
         let signs = signs_of(&entry.live);
         let (now_ms, up_ms) = (present.now.mono_ms, present.facts.up_ms);
-        let silent_ms = entry.live.silent_ms(now_ms);
+        let silent_ms = present.silent_ms(entry);
         let limits = [
             (entry.late_ms(), silent_ms),
             (OVERDUE_MS, silent_ms),

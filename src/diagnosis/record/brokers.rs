@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::clock::Step;
 use super::ledger::{ENTRY_BYTES, Entry, Ledger};
 use super::newcomers::{Group, Newcomers};
 use crate::diagnosis::incident::Departure;
@@ -21,11 +22,8 @@ pub(crate) struct AbsentBroker {
     /// Milliseconds since 1970.
     pub(crate) time: i64,
     pub(crate) departure: Departure,
-    /// How long it had been silent by then. The file has this only in the broker's incident.
-    #[serde(skip)]
+    /// How long it had been silent by then.
     pub(crate) silent_ms: i64,
-    /// The file has this in the last part of a frame.
-    #[serde(skip)]
     pub(crate) zone: Option<Name>,
 }
 
@@ -110,6 +108,11 @@ impl AbsentBrokers {
             }
             _ => {}
         }
+    }
+
+    pub(super) fn follow_step(&mut self, step: Step) {
+        self.ledger.change_all(|it| it.time = step.apply(it.time));
+        self.newcomers.follow_step(step);
     }
 
     /// Removes the brokers whose return was not noted.

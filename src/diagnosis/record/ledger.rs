@@ -133,6 +133,17 @@ impl<E: Entry> Ledger<E> {
         keys.iter().filter_map(|key| self.remove(key)).collect()
     }
 
+    /// `change` must keep each entry's key and size.
+    pub(super) fn change_all(&mut self, change: impl FnMut(&mut E)) {
+        let entries = Arc::make_mut(&mut self.entries);
+        entries.values_mut().flatten().for_each(change);
+        self.changed = None;
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.remove_if(|_| true);
+    }
+
     fn note_change(&mut self, key: &E::Key) {
         let limit = self.entries.len() / 2 + SPARE_CHANGES;
         self.changed.take_if(|keys| keys.len() > limit);

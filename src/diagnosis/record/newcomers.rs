@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::clock::Step;
 use crate::route::Name;
 
 /// Beyond this, the oldest newcomer is dropped, and its group needs `namesrv forget`.
@@ -50,6 +51,10 @@ impl Newcomers {
             Some(index) => drop(self.joined.remove(*index)),
             None => *self.vacancies.entry(group).or_default() += 1,
         }
+    }
+
+    pub(super) fn follow_step(&mut self, step: Step) {
+        (self.joined.iter_mut()).for_each(|(_, time)| *time = step.apply(*time));
     }
 
     /// Called when a group has no absent broker any more.

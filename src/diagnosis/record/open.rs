@@ -1,5 +1,7 @@
 //! The present part of the record: the open incidents, and what has left the tables.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize, Serializer};
 use twox_hash::XxHash3_128;
 
@@ -40,7 +42,8 @@ pub(crate) struct Coverage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Subject {
     pub(crate) name: Name,
-    pub(crate) incidents: Vec<Incident>,
+    /// The topics of one outage share theirs.
+    pub(crate) incidents: Arc<[Incident]>,
 }
 
 /// The topics that a broker name had when its last broker left. Most of them still have a route, and a failed
@@ -69,9 +72,8 @@ pub(crate) fn hash_of(topic: &str) -> TopicHash {
     [a, b, c, d, e, f]
 }
 
-/// The file has the name of a cause twice.
 pub(super) fn bytes_of(incident: &Incident) -> usize {
-    ENTRY_BYTES + 2 * incident.cause.text_bytes() + incident.addr.as_deref().map_or(0, str::len)
+    ENTRY_BYTES + incident.cause.text_bytes() + incident.addr.as_deref().map_or(0, str::len)
 }
 
 impl Open {
@@ -115,14 +117,14 @@ impl Open {
         self.coverage.began.max(now - RETENTION_MS).max(dropped)
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let subjects: usize = self.subjects.iter().map(Ledger::bytes).sum();
         subjects + self.brokers.ledger.bytes() + self.left_topics.bytes()
     }
 }
 
 impl Subject {
-    pub(super) fn as_absent(&self) -> Option<AbsentTopic<'_>> {
+    fn as_absent(&self) -> Option<AbsentTopic<'_>> {
         self.incidents.iter().find_map(|incident| {
             incident.fate().map(|(fate, time)| AbsentTopic {
                 name: &self.name,
@@ -133,7 +135,7 @@ impl Subject {
         })
     }
 
-    pub(super) fn gap(&self) -> Option<&Incident> {
+    fn gap(&self) -> Option<&Incident> {
         self.incidents.iter().find(|it| it.code == TOPIC_LOST.code)
     }
 }

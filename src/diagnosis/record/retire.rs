@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::Record;
 use super::brokers::AbsentBroker;
 use super::open::RETENTION_MS;
-use super::repeats::WINDOW_MS;
 use crate::collect::CollectTree as _;
-use crate::diagnosis::incident::{End, Ending, FLAPPING, Incident, Kind, TOPIC_ABSENT};
+use crate::diagnosis::incident::{End, Ending, Incident, Kind};
 use crate::route::Name;
 use crate::route::snapshot::Snapshot;
 
@@ -76,31 +75,16 @@ impl Record {
         let is_old = |it: &Incident| it.fate().is_some_and(|(_, time)| time < oldest);
         self.close_all(Kind::BrokerName, is_old, &Ending::Dropped.at(now));
         let topics = self.close_all(Kind::Topic, is_old, &Ending::Dropped.at(now));
-        self.evict_closed(|_, closed| closed.end.time < oldest);
-        self.closed.shrink_to(2 * self.closed.len());
+        self.past.expire_before(oldest);
+        self.follow_forgotten();
+        self.lists.clear();
         self.open
             .coverage
             .brokers_dropped
             .take_if(|it| *it < oldest);
         self.open.coverage.topics_dropped.take_if(|it| *it < oldest);
-        self.repeats.expire(now);
-        for kind in [Kind::Server, Kind::BrokerName, Kind::Topic] {
-            let is_over = |it: &Incident| it.code == FLAPPING && it.began + WINDOW_MS <= now;
-            for (name, _) in self.close_all(kind, is_over, &Ending::Recovered(None).at(now)) {
-                self.log_counted(kind, &name);
-            }
-        }
+        self.expire_repeats(now);
         affected(&brokers, topics)
-    }
-
-    /// Logs the subject's incidents that were only counted, and still go on.
-    fn log_counted(&mut self, kind: Kind, name: &Name) {
-        let is_counted = |it: &Incident| !it.is_logged && it.code != TOPIC_ABSENT;
-        while let Some(mut incident) = self.take(kind, name, is_counted) {
-            incident.is_logged = true;
-            self.lines.add(kind, name, &incident, None);
-            self.put(kind, name, incident);
-        }
     }
 
     /// Returns the subjects, each with the broker name in the cause of its incident.

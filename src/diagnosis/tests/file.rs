@@ -1,12 +1,9 @@
 //! The formats of `missing-PORT`.
 
-use serde::Deserialize;
-
-use super::server::{START, Server};
-use crate::diagnosis::incident::{Departure, Fate, Kind};
+use super::server::Server;
+use crate::diagnosis::incident::{Blockage, Cause, Departure, Fate, Kind};
 use crate::diagnosis::monitor::Monitor;
 use crate::diagnosis::record::format::{Saved, decode};
-use crate::route::Name;
 
 macro_rules! released {
     ($path:literal) => {
@@ -168,60 +165,39 @@ fn file_of_0_12_0_opens_whole() {
     assert_eq!(topics, expected);
 }
 
-/// The start of a frame, as 0.12.0 reads it. That release ignores the rest.
-#[derive(Debug, Deserialize, PartialEq)]
-struct OldFrame {
-    times: (i64, Option<i64>, Option<i64>),
-    brokers: Vec<(Name, Name, i64, Name, i64, Departure)>,
-    topics: Vec<(Name, i64, Fate)>,
-    removed_brokers: Vec<(Name, Name, i64)>,
-    removed_topics: Vec<Name>,
-    gaps: (Vec<(Name, i64)>, Vec<Name>),
-}
-
 #[test]
-fn frames_begin_with_what_0_12_0_reads() {
-    let mut server = with_record();
-    let header = b"namesrv missing brokers and topics, format 2\n";
-    let mut first: OldFrame =
-        postcard::from_bytes(&server.file.strip_prefix(header).unwrap()[8..]).unwrap();
-    first.topics.sort();
-    let (time, closed) = (START + 1000, Departure::ConnectionClosed);
-    assert_eq!(first.times, (START, None, None));
+fn file_of_0_13_0_opens_whole() {
+    let saved = released!("0.13.0/missing");
     assert_eq!(
-        first.brokers,
-        [("c0".into(), "b0".into(), 0, "h0:0".into(), time, closed)]
+        (saved.is_cut, brokers(&saved)),
+        (false, vec!["gone", "pair"])
     );
-    let left = Fate::BrokerLeft("b0".into(), closed);
-    let topics = [
-        ("b0", left.clone()),
-        ("deleted", Fate::Deleted(None)),
-        ("lost", left),
-    ];
+    let zones = saved.brokers.values().map(|it| it.zone.as_deref());
+    assert!(zones.eq([Some("rack-7"), None]) && saved.left_topics.contains_key("gone"));
+    let cause = |topic| &saved.subjects[Kind::Topic as usize][topic].incidents[0].cause;
     assert_eq!(
-        first.topics,
-        topics.map(|(name, fate)| (name.into(), time, fate))
+        *cause("stuck"),
+        Cause::Blocked("pair".into(), Blockage::NoMaster)
     );
-
-    let length = server.file.len();
-    server.register(0, 0, &["lost"], 4);
-    server.round();
-    server.save();
-    let second: OldFrame = postcard::from_bytes(&server.file[length + 8..]).unwrap();
-    assert_eq!(second.removed_brokers, [("b0".into(), "c0".into(), 0)]);
     assert_eq!(
-        (second.topics, second.removed_topics),
-        (vec![], vec!["lost".into(), "b0".into()])
+        cause("lost").text(),
+        "the broker has left: its connection closed"
+    );
+    let back = saved.closed.iter().find(|it| &*it.name == "back").unwrap();
+    assert_eq!(
+        back.incident.cause,
+        Cause::Blocked("up".into(), Blockage::ReadOnly)
     );
 }
 
 /// If this fails, the stored incidents have another format.
 #[test]
-fn incidents_keep_their_bytes() {
-    let (server, stored) = (with_record(), released!("incidents"));
-    assert_eq!(decode(&server.file).unwrap(), stored);
-    assert_eq!((stored.closed.len(), stored.left_topics.len()), (2, 1));
-    assert!(stored.subjects[Kind::Topic as usize].contains_key("lost"));
+fn formats_2_and_3_keep_their_bytes() {
+    let present = decode(&with_record().file).unwrap();
+    assert_eq!((present.closed.len(), present.left_topics.len()), (2, 1));
+    assert!(present.subjects[Kind::Topic as usize].contains_key("lost"));
+    assert_eq!(present, released!("incidents"));
+    assert_eq!(present, released!("missing-3"));
 }
 
 #[test]

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::server::Server;
-use crate::diagnosis::incident::Kind;
+use crate::diagnosis::checks::table::Severity;
+use crate::diagnosis::incident::{Kind, UNKNOWN};
 use crate::diagnosis::rules::assessment::Assessment;
+use crate::route::kv::drain;
 use crate::wire::pace::run_to_end;
 
 /// Enough for about 70 topics.
@@ -147,5 +149,101 @@ fn dropped_notes_cost_names_but_no_count_and_no_verdict() {
             .log
             .iter()
             .any(|it| it.message.starts_with("too many topics"))
+    );
+}
+
+#[test]
+fn brokers_evict_topics_which_are_then_counted() {
+    for has_slave in [true, false] {
+        let (mut server, topics) = (Server::new(8 * LIMIT_BYTES), names("t", 2000));
+        (0..=i64::from(has_slave)).for_each(|id| server.register(0, id, &topics, 6));
+        server.kill(0, 0);
+        for group in 1..=150 {
+            (0..2).for_each(|id| server.register(group, id, &[""; 0], 6));
+        }
+        server.round();
+        (1..=150).for_each(|group| server.kill(group, 0));
+        assert!(problems(&mut server).starts_with("151 brokers are missing"));
+        (1..=130).for_each(|group| server.register(group, 0, &[""; 0], 6));
+        assert!(problems(&mut server).starts_with("21 brokers are missing"));
+
+        let open = server.round().open;
+        assert_eq!(open.coverage.brokers_dropped, None);
+        let named = open.of_kind(Kind::Topic).unordered();
+        let named = named.filter(|it| it.name.starts_with('t')).count();
+        let counted = open.incidents(Kind::BrokerName, "b0").iter();
+        assert_eq!(named + counted.map(|it| it.count).sum::<usize>(), 2000);
+    }
+}
+
+/// Kills the master of a group, and starts it again.
+fn flap(server: &mut Server, group: usize, topics: &[String]) {
+    server.kill(group, 0);
+    server.idle(1000);
+    server.register(group, 0, topics, 6);
+    server.idle(1000);
+}
+
+/// The numbers of closed incidents of brokers and of topics, and whether the record says that it lacks some.
+fn past(server: &Server) -> (usize, usize, bool) {
+    let closed = || server.monitor.record.closed();
+    let problems = |kind| {
+        let of_kind = closed().filter(|it| it.kind == kind);
+        of_kind
+            .filter(|it| it.incident.severity() == Severity::Problem)
+            .count()
+    };
+    let has_gap = closed().any(|it| it.incident.code == UNKNOWN);
+    (problems(Kind::BrokerName), problems(Kind::Topic), has_gap)
+}
+
+#[test]
+fn past_yields_to_the_server_and_says_so() {
+    let (mut server, topics) = (Server::new(1 << 20), names("t", 1000));
+    server.register(0, 0, &topics, 6);
+    (0..2).for_each(|_| flap(&mut server, 0, &topics));
+    assert_eq!(past(&server), (2, 2000, false));
+    server.excess_bytes = 100_000;
+    server.idle(1000);
+    let (_, left, has_gap) = past(&server);
+    assert!((1000..1800).contains(&left) && has_gap, "{left}");
+    server.idle(200_000);
+    server.restart(1000);
+    assert!(matches!(past(&server), (2, 50..300, true)));
+    let gaps = server.log.iter();
+    let gaps = gaps.filter(|it| it.message == "the history has a gap");
+    assert_eq!(gaps.count(), 1);
+}
+
+#[test]
+fn drains_push_no_problem_out_of_the_past() {
+    let (mut server, topics) = (Server::new(LIMIT_BYTES), names("t", 20));
+    server.register(0, 0, &topics, 6);
+    flap(&mut server, 0, &topics);
+    for group in 1..200 {
+        server.register(group, 0, &["shared"], 6);
+    }
+    for (group, drain) in (1..200).flat_map(|it| [(it, Some("readonly")), (it, None)]) {
+        server.set_kv(drain::NAMESPACE, &format!("b{group}"), drain);
+        server.round();
+    }
+    assert_eq!(past(&server), (1, 20, true));
+}
+
+#[test]
+fn flapping_has_its_limit_after_a_large_outage_too() {
+    let (mut server, topics) = (Server::new(LIMIT_BYTES), names("t", 1));
+    for group in 1..5 {
+        let others = names(&format!("other{group}-"), 50);
+        server.register(group, 0, &others, 6);
+        flap(&mut server, group, &others);
+    }
+    server.register(0, 0, &topics, 6);
+    server.log.clear();
+    (0..30).for_each(|_| flap(&mut server, 0, &topics));
+    let lines = server.log.iter();
+    assert_eq!(
+        lines.filter(|it| it.message == "topics are back").count(),
+        10
     );
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod changes;
+mod clocks;
 mod costs;
 mod file;
 mod limits;

@@ -3,19 +3,26 @@
 //! - **None is invented.** During a recorded outage, no group would have stored a message, by the world's own model.
 //! - **None is missing.** An outage is observed once the route and the heartbeats show it. If it is then observed for
 //!   two seconds, it is recorded from its beginning to its end. A master that turns out to be silent, or to lack
-//!   the topic, has stopped when it really did.
+//!   the topic, has stopped when it really did. Only a beginning that is marked as "at least" may be as late as a
+//!   change of the topic's brokers.
+//! - **`why` agrees.** It calls a topic unwritable or lost exactly while the record does.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
+use super::repairs::explained;
 use super::server::START;
 use super::world::{STEP_MS, World};
 use crate::diagnosis::incident::{Kind, UNKNOWN};
 use crate::diagnosis::lines::Class;
 use crate::diagnosis::writable::route_of;
+use crate::route::liveness::REGISTRATION_PERIOD_MS;
 use crate::route::silence::OVERDUE_MS;
 
 const TOLERANCE_MS: i64 = 1000;
 const OBSERVED_MS: i64 = 2000;
+/// Each check asks `why` about so many topics.
+const MAX_EXPLAINED: usize = 8;
 
 /// One topic at one moment. Each mask has a bit for each of the topic's groups.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +35,8 @@ struct Moment {
     known: u8,
     /// The masters that have not registered since the start.
     unconfirmed: u8,
+    /// A hash of the topic's queues, their drains and the connections of their masters.
+    brokers: u64,
 }
 
 /// When outages began and ended.
@@ -39,10 +48,21 @@ fn observe(world: &World, topic: usize, moments: &mut Vec<Moment>) {
         world.server.now,
         &world.topics[topic],
     );
-    let choice = snapshot
+    let route = snapshot
         .topic_id(name)
-        .map(|id| route_of(snapshot, name, id, None).choice(None));
-    let up_ms = now.wall_ms - world.downtimes.last().map_or(START, |it| it.1);
+        .map(|id| route_of(snapshot, name, id, None));
+    let choice = route.as_ref().map(|it| it.choice(None));
+    let (time, since) = (
+        world.time(),
+        world.downtimes.last().map_or(START, |it| it.1),
+    );
+    let mut brokers = DefaultHasher::new();
+    for (route, it) in route
+        .iter()
+        .flat_map(|route| route.holders.iter().map(move |it| (route, it)))
+    {
+        (route.order, it.name, it.queues.perm, it.drain.is_some()).hash(&mut brokers);
+    }
     let [
         mut serving,
         mut apparent,
@@ -53,8 +73,13 @@ fn observe(world: &World, topic: usize, moments: &mut Vec<Moment>) {
     for (index, group) in world.holders[topic].iter().enumerate() {
         let master = snapshot.live_at(&format!("h{group}:0")).next();
         let is_late = master.is_some_and(|it| {
-            it.is_late(now.mono_ms) && (up_ms > OVERDUE_MS as i64 || !it.is_unconfirmed())
+            let heard = time - it.live.silent_ms(now.mono_ms) as i64;
+            let stalls = world.stalls.iter().filter(|it| it.0 >= heard.max(since));
+            let stalled_ms: i64 = stalls.map(|(began, ended)| ended - began).sum();
+            time - heard - stalled_ms > it.late_ms() as i64
+                && (time - since > OVERDUE_MS as i64 || !it.is_unconfirmed())
         });
+        master.map(|it| it.conn).hash(&mut brokers);
         let target = choice
             .as_ref()
             .map_or_default(|it| it.at(&format!("b{group}")));
@@ -66,7 +91,6 @@ fn observe(world: &World, topic: usize, moments: &mut Vec<Moment>) {
             u8::from(target.chosen > 0 && master.is_some() && (is_late || target.writable == 0))
                 << index;
     }
-    let since = world.downtimes.last().map_or(START, |it| it.1);
     for earlier in moments.iter_mut().rev().take_while(|it| it.time > since) {
         // The topics that a master lacks say nothing about the process that ran there before.
         exposed &= earlier.known & !earlier.serving & (late | !earlier.unconfirmed);
@@ -76,7 +100,8 @@ fn observe(world: &World, topic: usize, moments: &mut Vec<Moment>) {
         earlier.known &= !exposed;
     }
     moments.push(Moment {
-        time: now.wall_ms,
+        time,
+        brokers: brokers.finish(),
         serving,
         apparent,
         known: apparent,
@@ -102,6 +127,37 @@ fn recorded(world: &World) -> BTreeMap<String, Intervals> {
         }
     }
     all
+}
+
+/// The beginnings of a topic's outages that are marked as "at least".
+fn marked(world: &World, topic: &str) -> Vec<i64> {
+    let record = &world.server.monitor.record;
+    let closed = record.closed().filter(|it| *it.name == *topic);
+    let all = (closed.map(|it| &*it.incident)).chain(record.open.incidents(Kind::Topic, topic));
+    Vec::from_iter(
+        all.filter(|it| it.may_be_older)
+            .filter_map(|it| it.outage_began),
+    )
+}
+
+fn assert_why_agrees(world: &mut World) {
+    let present = world.server.round();
+    for name in world
+        .disturbed
+        .iter()
+        .take(MAX_EXPLAINED)
+        .map(|it| &world.topics[*it])
+    {
+        let mut outages = present.open.incidents(Kind::Topic, name).iter();
+        let expected = match outages.find(|it| it.is_outage()).map(|it| &*it.code) {
+            Some("TOPIC_UNWRITABLE" | "TOPIC_READ_ONLY") => "unwritable",
+            Some("TOPIC_LOST") => "lost",
+            Some("TOPIC_REMOVED") => "removed",
+            _ => "ok",
+        };
+        let verdict = &explained(&present, name, None)["verdict"];
+        assert_eq!(verdict, expected, "{name} at {}", world.time() - START);
+    }
 }
 
 /// Also returns the topics whose outages were only counted.
@@ -140,7 +196,7 @@ fn logged(world: &World) -> (BTreeMap<String, Intervals>, BTreeSet<String>) {
 /// Returns the number of outages that had to be in `intervals`.
 fn check(
     moments: &[Moment],
-    intervals: &Intervals,
+    (intervals, marked): (&Intervals, &[i64]),
     downtimes: &[(i64, i64)],
 ) -> Result<usize, String> {
     let is_near_restart = |time: i64| {
@@ -183,10 +239,23 @@ fn check(
             continue;
         };
         outages += 1;
+        let is_change = |time: &&i64| {
+            let mut near = moments
+                .array_windows()
+                .filter(|[_, it]| (it.time - **time).abs() <= TOLERANCE_MS);
+            is_near_restart(**time)
+                || near
+                    .any(|[old, new]| old.brokers != new.brokers || new.serving & !old.serving != 0)
+        };
+        let late_beginning = marked
+            .iter()
+            .filter(|it| **it <= last.time)
+            .filter(is_change)
+            .max();
         for time in run
             .iter()
             .map(|it| it.time)
-            .filter(|it| *it <= last.time && !is_near_restart(*it))
+            .filter(|it| *it <= last.time && !is_near_restart(*it) && Some(it) >= late_beginning)
         {
             if !intervals
                 .iter()
@@ -209,9 +278,11 @@ fn play(seed: u64, mut world: World, seconds: u64, permille: u64, status_seconds
         }
         if step % (status_seconds * 1000 / STEP_MS) == 0 {
             world.server.assert_record_equals_status();
+            assert_why_agrees(&mut world);
             world.server.save();
         }
     }
+    world.correct_clock();
     world.server.round();
     let (recorded, (logged, flapping)) = (recorded(&world), logged(&world));
     let mut outages = 0;
@@ -227,7 +298,7 @@ fn play(seed: u64, mut world: World, seconds: u64, permille: u64, status_seconds
                 assert_eq!(intervals, [], "seed {seed}: nothing has happened to {name}");
                 continue;
             };
-            outages += check(moments, &intervals, &world.downtimes).unwrap_or_else(|fault| {
+            outages += check(moments, (&intervals, &marked(&world, name)), &world.downtimes).unwrap_or_else(|fault| {
                 let changes = moments.chunk_by(|a, b| (a.serving, a.apparent, a.known) == (b.serving, b.apparent, b.known));
                 let changes = Vec::from_iter(changes.map(|it| (it[0].time - START, it[0].serving, it[0].apparent, it[0].known)));
                 let times = |all: &[(i64, i64)]| Vec::from_iter(all.iter().map(|it| (it.0 - START, it.1 - START)));
@@ -246,14 +317,23 @@ fn play(seed: u64, mut world: World, seconds: u64, permille: u64, status_seconds
         .closed()
         .filter(|it| it.incident.code == UNKNOWN);
     let unknown = BTreeSet::from_iter(unknown.map(|it| (it.incident.began, it.end.time)));
-    assert_eq!(Vec::from_iter(unknown), world.downtimes, "seed {seed}");
+    let long_stalls =
+        (world.stalls.iter()).filter(|it| it.1 - it.0 >= REGISTRATION_PERIOD_MS as i64);
+    let gaps = BTreeSet::from_iter(long_stalls.chain(&world.downtimes).copied());
+    assert_eq!(unknown, gaps, "seed {seed}");
     outages / 2
 }
 
 fn play_small(seeds: std::ops::Range<u64>) {
-    let outages = seeds
-        .clone()
-        .map(|seed| play(seed, World::new(seed, 2 + seed as usize % 3, 1), 600, 20, 1));
+    let outages = seeds.clone().map(|seed| {
+        play(
+            seed,
+            World::new(seed, [2, 19, 3, 4][seed as usize % 4], 1),
+            600,
+            20,
+            1,
+        )
+    });
     assert!(outages.sum::<usize>() >= 3 * seeds.count());
 }
 

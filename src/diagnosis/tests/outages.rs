@@ -16,15 +16,6 @@ fn with_pair() -> Server {
     server
 }
 
-/// Lets time pass in which no broker is heard.
-fn wait(server: &mut Server, seconds: u64) {
-    for _ in 0..seconds {
-        server.pass(1000);
-        server.expire_brokers();
-        server.round();
-    }
-}
-
 #[test]
 fn outage_lasts_from_the_loss_of_the_master_until_producers_can_write_again() {
     let mut server = with_pair();
@@ -71,7 +62,7 @@ fn loss_and_return_between_two_rounds_keep_their_times() {
 fn outage_by_silence_begins_at_the_last_sign_of_life() {
     let mut server = with_pair();
     server.idle(10_000);
-    wait(&mut server, 344);
+    server.wait(344);
     server.register(0, 0, &["t"], 6);
     let expected = [
         "10000 topics are writable only on silent masters: t; b0; the master is silent",
@@ -85,9 +76,9 @@ fn outage_by_silence_begins_at_the_last_sign_of_life() {
 fn silence_dates_no_outage_back_to_a_time_in_which_another_master_served() {
     let mut server = with_pair();
     server.register(1, 0, &["t"], 6);
-    wait(&mut server, 30);
+    server.wait(30);
     server.kill(1, 0);
-    wait(&mut server, 50);
+    server.wait(50);
     assert_eq!(
         server.story(),
         ["30000 topics are writable only on silent masters: t; b0; the master is silent"]
@@ -98,29 +89,26 @@ fn silence_dates_no_outage_back_to_a_time_in_which_another_master_served() {
 fn master_that_returns_with_an_empty_disk_ends_no_outage_also_after_a_restart() {
     let mut server = with_pair();
     server.kill(0, 0);
-    wait(&mut server, 5);
+    server.wait(5);
     server.story();
     server.register(0, 0, &[""; 0], 6);
     let lacks = "5000 topics have no writable queue: t; b0; the master does not have them";
     assert_eq!(server.story(), [lacks]);
     server.restart(1000);
-    wait(&mut server, 1);
+    server.wait(1);
     server.register(0, 0, &[""; 0], 6);
-    wait(&mut server, 1);
+    server.wait(1);
     server.assert_record_equals_status();
     assert_eq!(server.story(), [lacks]);
     server.register(0, 0, &["t"], 6);
-    assert_eq!(
-        server.story(),
-        ["8000 topics are back: t; b0; at least 8.0 s"]
-    );
+    assert_eq!(server.story(), ["8000 topics are back: t; b0; 8.0 s"]);
 }
 
 #[test]
 fn outage_of_a_topic_that_its_running_master_drops_begins_with_the_first_omission() {
     let mut server = with_pair();
     for _ in 0..2 {
-        wait(&mut server, 10);
+        server.wait(10);
         server.register(0, 0, &[""; 0], 6);
     }
     let lacks = "10000 topics have no writable queue: t; b0; the master does not have them";
@@ -133,19 +121,19 @@ fn restart_ends_no_outage_of_a_topic_that_one_master_lacks_while_the_other_is_si
     server.register(1, 0, &["t"], 6);
     server.kill(0, 0);
     for _ in 0..8 {
-        wait(&mut server, 10);
+        server.wait(10);
         server.register(0, 0, &[""; 0], 6);
     }
     server.story();
     server.restart(1000);
-    wait(&mut server, 5);
+    server.wait(5);
     assert!(
         server
             .log
             .iter()
             .all(|it| it.message != "health check passed")
     );
-    let silent = "0 topics are writable only on silent masters: t; b1; the master is silent";
+    let silent = "10000 topics are writable only on silent masters: t; b1; the master is silent";
     assert_eq!(server.story(), [silent]);
 }
 
@@ -154,7 +142,7 @@ fn topic_that_its_master_lacks_is_lost_when_its_restored_route_is_dropped() {
     let mut server = with_pair();
     server.kill(0, 0);
     for round in 0..20 {
-        wait(&mut server, 10);
+        server.wait(10);
         server.register(0, 0, &[""; 0], 6);
         if round == 2 {
             server.restart(1000);
@@ -190,7 +178,7 @@ fn topics_of_a_missing_master_stay_a_problem_when_their_restored_queues_are_drop
         server.restart(1000);
         for _ in 0..5 {
             register_others(&mut server);
-            wait(&mut server, 30);
+            server.wait(30);
         }
         assert_eq!(server.snapshot.topic_id("t"), None);
         assert_eq!(server.snapshot.queues_of("u").count(), 1);
@@ -211,22 +199,22 @@ fn master_with_an_empty_disk_hides_no_silence_of_another_one() {
     let mut server = with_pair();
     server.register(1, 0, &["t"], 6);
     server.kill(0, 0);
-    wait(&mut server, 10);
+    server.wait(10);
     server.register(1, 0, &["t"], 6);
     for _ in 0..8 {
-        wait(&mut server, 10);
+        server.wait(10);
         server.register(0, 0, &[""; 0], 6);
     }
-    let expected = "10000 topics are writable only on silent masters: t; b1; the master is silent";
+    let expected = "20000 topics are writable only on silent masters: t; b1; the master is silent";
     assert_eq!(server.story(), [expected]);
 }
 
 #[test]
 fn restart_does_not_end_the_outage_of_a_frozen_master() {
     let mut server = with_pair();
-    wait(&mut server, 80);
+    server.wait(80);
     server.restart(1000);
-    wait(&mut server, 5);
+    server.wait(5);
     server.assert_record_equals_status();
     assert!(
         server
@@ -243,9 +231,9 @@ fn restart_does_not_end_the_outage_of_a_frozen_master() {
 fn each_check_of_a_frozen_master_opens_and_closes() {
     let mut server = Server::new(1 << 20);
     server.register(0, 0, &["t"], 6);
-    wait(&mut server, 85);
+    server.wait(85);
     server.heartbeat(0, 0);
-    wait(&mut server, 1);
+    server.wait(1);
     let lines = server.log.iter().filter(|it| it.topics.is_empty());
     let lines = lines.map(|it| {
         format!(
@@ -263,16 +251,6 @@ fn each_check_of_a_frozen_master_opens_and_closes() {
         "85000 health check passed BROKER_LATE b0",
     ];
     assert_eq!(Vec::from_iter(lines), expected);
-}
-
-#[test]
-fn stall_of_the_server_is_unknown_time_and_no_outage() {
-    let mut server = with_pair();
-    server.pass(100_000);
-    server.round();
-    server.idle(1000);
-    let messages = Vec::from_iter(server.log.iter().map(|it| it.message));
-    assert_eq!(messages, ["the history has a gap"]);
 }
 
 #[test]
@@ -419,18 +397,42 @@ fn after_ten_outages_in_an_hour_further_ones_are_counted() {
         ["40000 further outages are only counted: t; there were ten within an hour"]
     );
     assert_eq!(server.monitor.record.closed().count(), 3 * 10);
-    server.idle(HOUR_MS + 60_000);
+    server.idle(60_000);
+    assert_eq!(
+        server.story(),
+        ["100000 topics have no writable queue: t; b0; the broker has no master"]
+    );
+    server.idle(HOUR_MS);
     let story = server.story();
     assert!(
         story[0].ends_with("outages were only counted: t; 16"),
         "{story:?}"
     );
-    assert_eq!(
-        story[1..],
-        ["100000 topics have no writable queue: t; b0; the broker has no master"]
-    );
     server.register(0, 0, &["t"], 6);
     assert!(server.story()[0].contains("topics are back"));
+}
+
+#[test]
+fn outage_of_a_minute_has_its_lines_after_ten_others() {
+    let mut server = Server::new(1 << 20);
+    for perm in [4, 6].repeat(11) {
+        server.register(0, 0, &["t"], perm);
+        server.idle(1000);
+    }
+    server.story();
+    for is_watched in [true, false] {
+        server.kill(0, 0);
+        match is_watched {
+            true => server.idle(60_000),
+            false => server.pass(60_000),
+        }
+        server.register(0, 0, &["t"], 6);
+        let story = server.story();
+        let [lost, back] = &story[..] else {
+            panic!("{story:?}");
+        };
+        assert!(lost.contains("lost their route") && back.ends_with("are back: t; b0; 60.0 s"));
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::iter::empty;
 use serde_json::{Value, json};
 
 use super::server::{Server, registration};
+use crate::diagnosis::present::Present;
 use crate::diagnosis::why::{Query, Sources, explain};
 use crate::route::command::Command;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
@@ -34,6 +35,10 @@ fn server_with(topic: &str, configs: &[Config]) -> Server {
 }
 
 fn why(server: &mut Server, topic: &str, limit: Option<usize>) -> Value {
+    explained(&server.round(), topic, limit)
+}
+
+pub(super) fn explained(present: &Present, topic: &str, limit: Option<usize>) -> Value {
     let query = Query {
         topic: topic.to_owned(),
         zone: None,
@@ -45,7 +50,7 @@ fn why(server: &mut Server, topic: &str, limit: Option<usize>) -> Value {
         clients: Report::new([], 0),
         hides_senders: false,
     };
-    json!(run_to_end(explain(&server.round(), &query, sources)))
+    json!(run_to_end(explain(present, &query, sources)))
 }
 
 #[track_caller]

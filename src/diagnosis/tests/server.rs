@@ -18,6 +18,7 @@ use crate::route::liveness::Source;
 use crate::route::recovery::file::{encode, read_file};
 use crate::route::snapshot::Snapshot;
 use crate::route::table::Table;
+use crate::route::table::stall::STALL_MS;
 use crate::route::table::testing::master;
 use crate::settings::Settings;
 use crate::settings::limits::Limits;
@@ -34,7 +35,11 @@ pub(crate) struct Server {
     /// The content of `missing-PORT`.
     pub(super) file: Vec<u8>,
     pub(super) log: Vec<Line>,
+    /// How much memory the server would like to have back.
+    pub(super) excess_bytes: usize,
     items: Vec<(i64, Item)>,
+    /// Set while the writer has not woken up from a stall.
+    listened_until_ms: Option<u64>,
     limit_bytes: usize,
     started_ms: u64,
     counter: i64,
@@ -104,7 +109,9 @@ impl Server {
             now,
             file: Vec::new(),
             log: Vec::new(),
+            excess_bytes: 0,
             items: Vec::new(),
+            listened_until_ms: None,
             limit_bytes,
             started_ms: now.mono_ms,
             counter: 0,
@@ -116,6 +123,31 @@ impl Server {
     pub(super) fn pass(&mut self, ms: u64) {
         self.now.mono_ms += ms;
         self.now.wall_ms += ms as i64;
+    }
+
+    /// Lets time pass in which no broker is heard.
+    pub(super) fn wait(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.pass(1000);
+            self.expire_brokers();
+            self.round();
+        }
+    }
+
+    /// No thread runs for this long, and then the monitor is the first.
+    pub(super) fn stall(&mut self, ms: u64) {
+        self.listened_until_ms = Some(self.now.mono_ms + STALL_MS);
+        self.pass(ms);
+        self.round();
+        run_to_end((self.table).tick(self.now, ms, &mut Effects::default(), &Pace::default()));
+        self.listened_until_ms = None;
+        self.publish();
+    }
+
+    pub(super) fn step_clock(&mut self, ms: i64) {
+        self.now.wall_ms += ms;
+        // The queue of the notes keeps their age.
+        self.items.iter_mut().for_each(|(time, _)| *time += ms);
     }
 
     pub(super) fn publish(&mut self) {
@@ -196,6 +228,8 @@ impl Server {
             snapshot: Arc::clone(&self.snapshot),
             facts: Facts {
                 up_ms: self.now.mono_ms - self.started_ms,
+                listened_until_ms: self.listened_until_ms,
+                excess_bytes: self.excess_bytes,
                 ..Facts::default()
             },
             now: self.now,
@@ -221,11 +255,7 @@ impl Server {
     }
 
     pub(super) fn save(&mut self) {
-        let save = self
-            .monitor
-            .record
-            .save(self.file.is_empty(), self.now.wall_ms);
-        match save.unwrap() {
+        match self.monitor.record.save(self.file.is_empty()).unwrap() {
             Save::Replace(bytes) => self.file = bytes,
             Save::Append(frame) => self.file.extend(frame),
         }
@@ -233,6 +263,11 @@ impl Server {
 
     /// Starts a new process with the saved tables and the saved record.
     pub(super) fn restart(&mut self, down_ms: u64) {
+        self.restart_with_clock(down_ms, 0);
+    }
+
+    /// The same on a host that boots with a clock which is `error_ms` ahead.
+    pub(super) fn restart_with_clock(&mut self, down_ms: u64, error_ms: i64) {
         self.round();
         self.save();
         let (saved_at, tables) = (
@@ -241,6 +276,7 @@ impl Server {
         );
         self.pass(down_ms);
         let imported = read_file(&tables, saved_at.wall_ms, usize::MAX, self.now).unwrap();
+        self.step_clock(error_ms);
         self.table = empty_table(Some(&self.snapshot));
         self.table
             .import(&imported, Source::Restored, self.now)

@@ -1,15 +1,18 @@
 //! A cluster in which brokers die, freeze, lose their disks and are reconfigured at random.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 use testkit::rng::Rng;
 
-use super::server::{Server, registration};
+use super::server::{HOUR_MS, Server, registration};
 use crate::route::command::Command;
 use crate::route::kv::{ORDER_TOPIC_CONFIG, drain};
 
 pub(super) const STEP_MS: u64 = 250;
 const REGISTRATION_MS: u64 = 30_000;
+/// In a world of a few more groups than this, the groups of a topic are so far apart.
+const APART: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Process {
@@ -45,6 +48,10 @@ pub(super) struct World {
     pub(super) disturbed: BTreeSet<usize>,
     /// The times in which the server did not run.
     pub(super) downtimes: Vec<(i64, i64)>,
+    /// The times in which it stalled.
+    pub(super) stalls: Vec<(i64, i64)>,
+    /// How far the server's wall clock is ahead. All times of the world are true ones.
+    clock_error_ms: i64,
     /// So many groups fail together.
     rack: usize,
     steps: u64,
@@ -56,9 +63,10 @@ impl World {
         let topics = Vec::from_iter((0..2 * groups).map(|number| format!("t{number}")));
         let holders = Vec::from_iter(topics.iter().map(|_| {
             let first = rng.below(groups as u64) as usize;
-            // The groups of a cluster are 100 apart.
-            let others = (0..rng.between(1, 3) as usize)
-                .map(|index| (first + 100 * index + index * (groups < 100) as usize) % groups);
+            // The groups of a large cluster are 100 apart.
+            let stride = [100, APART, 1].into_iter().find(|it| *it < groups).unwrap();
+            let others =
+                (0..rng.between(1, 3) as usize).map(|index| (first + stride * index) % groups);
             Vec::from_iter(BTreeSet::from_iter(others))
         }));
         let mut held = vec![Vec::new(); groups];
@@ -89,11 +97,27 @@ impl World {
             orders: BTreeMap::new(),
             disturbed: BTreeSet::new(),
             downtimes: Vec::new(),
+            stalls: Vec::new(),
+            clock_error_ms: 0,
             rack,
             steps: 0,
         };
         (0..world.groups.len()).for_each(|group| world.register_running(group));
         world
+    }
+
+    pub(super) fn time(&self) -> i64 {
+        self.server.now.wall_ms - self.clock_error_ms
+    }
+
+    /// As NTP does. Also corrects the lines that the log has with the wrong time.
+    pub(super) fn correct_clock(&mut self) {
+        let error_ms = take(&mut self.clock_error_ms);
+        self.server.step_clock(-error_ms);
+        let now = self.time();
+        for line in &mut self.server.log {
+            line.time -= error_ms * i64::from(line.time.abs_diff(now) > HOUR_MS / 2);
+        }
     }
 
     /// Whether a send to this group would be stored, and a producer that knew everything would choose it.
@@ -151,10 +175,18 @@ impl World {
 
     fn act(&mut self) {
         let (action, racks) = (self.rng.below(100), (self.groups.len() / self.rack).min(6));
+        if self.rng.percent(20) {
+            self.correct_clock();
+        }
         if action < 3 {
             return self.restart_server();
+        } else if self.rng.percent(5) {
+            return self.stall_server();
         }
-        let first = self.rack * self.rng.below(racks as u64) as usize;
+        let mut first = self.rack * self.rng.below(racks as u64) as usize;
+        if self.rack == 1 && self.groups.len() > APART {
+            first = first / 2 + first % 2 * APART;
+        }
         let id = usize::from(self.rng.percent(20));
         for group in first..first + self.rack {
             self.groups[group].is_disturbed = true;
@@ -237,8 +269,17 @@ impl World {
         (self.server).set_kv(ORDER_TOPIC_CONFIG, &self.topics[topic], order.as_deref());
     }
 
+    /// The running brokers' requests arrive after the stall.
+    fn stall_server(&mut self) {
+        let began = self.time();
+        self.server.stall(STEP_MS * self.rng.between(8, 200));
+        self.stalls.push((began, self.time()));
+        (0..self.groups.len()).for_each(|group| self.register_running(group));
+    }
+
     /// A master may die while the server is down, so that its connection never closes.
     fn restart_server(&mut self) {
+        self.correct_clock();
         let (down, group) = (
             self.server.now.wall_ms,
             self.rng.below(6) as usize % self.groups.len(),
@@ -246,8 +287,9 @@ impl World {
         self.groups[group].is_disturbed = true;
         self.disturbed.extend(&self.held[group]);
         self.register_running(group);
-        self.server.restart(STEP_MS * self.rng.between(1, 80));
-        self.downtimes.push((down, self.server.now.wall_ms));
+        self.clock_error_ms = HOUR_MS as i64 * (self.rng.below(3) as i64 - 1);
+        (self.server).restart_with_clock(STEP_MS * self.rng.between(1, 80), self.clock_error_ms);
+        self.downtimes.push((down, self.time()));
         if self.rng.percent(50) && self.groups[group].processes[0] == Process::Running {
             self.groups[group].processes[0] = Process::Frozen;
         }

@@ -82,6 +82,8 @@ pub struct Live {
     heard_elsewhere_ms: Latest,
     /// When the server last left bytes of the broker's connection unread.
     unread_ms: Latest,
+    /// When the broker was last heard, plus the stalls of this server since then. Only a stall sets it.
+    excused_until_ms: Latest,
     /// The connection to which the broker belongs, as in its live entry.
     conn: AtomicU64,
     /// Index in [`Source::ALL`].
@@ -110,6 +112,7 @@ impl Live {
             repeated_ms: AtomicU64::new(0),
             heard_elsewhere_ms: Latest::default(),
             unread_ms: Latest::default(),
+            excused_until_ms: Latest::default(),
             conn: AtomicU64::new(NO_CONNECTION),
             source: AtomicU8::new(source as u8),
             senders: Senders::default(),
@@ -148,6 +151,12 @@ impl Live {
 
     pub(crate) fn silent_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.silent_since_ms().unwrap_or(now_ms))
+    }
+
+    /// The same without the stalls of this server.
+    pub(crate) fn unexcused_ms(&self, now_ms: u64) -> u64 {
+        let since_ms = self.silent_since_ms().max(self.excused_until_ms.get());
+        now_ms.saturating_sub(since_ms.unwrap_or(now_ms))
     }
 
     pub(super) fn is_heard_here(&self) -> bool {
@@ -238,6 +247,8 @@ impl Live {
     /// Moves the last heartbeat forward by `late_ms`, but not beyond `now_ms`. During that time the
     /// machine stalled, and heartbeats could not be received.
     pub(crate) fn add_grace(&self, late_ms: u64, now_ms: u64) {
+        let unexcused_ms = self.unexcused_ms(now_ms).saturating_sub(late_ms);
+        self.excused_until_ms.raise(now_ms - unexcused_ms);
         let step =
             |last: u64| (last != DEAD).then(|| last.saturating_add(late_ms).min(now_ms).max(last));
         // A dead clock stays dead; nothing else can fail.

@@ -37,10 +37,6 @@ impl LiveEntry {
     pub(crate) fn late_ms(&self) -> u64 {
         (self.timeout_ms as f64 * 0.625) as u64
     }
-
-    pub(crate) fn is_late(&self, now_ms: u64) -> bool {
-        self.live.silent_ms(now_ms) > self.late_ms()
-    }
 }
 
 impl Snapshot {

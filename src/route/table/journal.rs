@@ -34,6 +34,10 @@ pub(crate) enum Note {
     Mapping(Name),
     /// The KV tables, the settings or the silent masters were replaced.
     Overlay,
+    /// The server has not run for so long that it may have missed whole outages.
+    Stalled {
+        ms: u64,
+    },
     /// A deletion (216) named this topic, which did not exist.
     AbsentDeleted(Name),
     /// An unregistration (104) named this broker, whether or not it was in the tables.
@@ -215,6 +219,10 @@ impl Journal {
 
     pub(super) fn note_overlay(&mut self) {
         self.push(0, Priority::Optional, || Note::Overlay);
+    }
+
+    pub(super) fn note_stall(&mut self, ms: u64) {
+        self.push(0, Priority::Brokers, || Note::Stalled { ms });
     }
 
     pub(super) fn last_broker_left(&mut self, group: u32, reason: RemovalReason) {

@@ -85,6 +85,20 @@ impl Table {
         self.stalls.behind_ms = Some(behind_ms);
     }
 
+    /// Until when a broker's silence is its own, if the writer has just noted all stalls and does not run again.
+    /// `earlier_ms` is the last result. It stays while heartbeats may be waiting, as long as expiry would wait.
+    #[cfg(feature = "server")]
+    pub(in crate::route) fn listens_until_ms(&self, now_ms: u64, earlier_ms: u64) -> u64 {
+        match self
+            .stalls
+            .behind_ms
+            .is_some_and(|it| now_ms < it + BEHIND_MS)
+        {
+            true => earlier_ms.max(now_ms.saturating_add_signed(-MAX_SILENCE_GRACE_MS)),
+            false => now_ms + STALL_MS,
+        }
+    }
+
     /// No request was handled during the last `late_ms`. Brokers may have reconnected, so a connection
     /// that closes soon leaves its brokers in the tables as unconfirmed.
     pub(in crate::route) fn note_stall(&mut self, now: Now, late_ms: u64, effects: &mut Effects) {
@@ -113,6 +127,9 @@ impl Table {
             entry.live.add_grace(new_ms, now.mono_ms);
         }
         self.extend_grace_periods(new_ms);
+        if new_ms >= REGISTRATION_PERIOD_MS {
+            self.journal.note_stall(new_ms);
+        }
         if late_ms >= REGISTRATION_PERIOD_MS {
             self.next.readiness = Readiness::default();
             self.next.readiness.listen_from(now.mono_ms);

@@ -160,6 +160,12 @@ impl Writer {
         self.table.note_behind(behind_ms);
     }
 
+    /// See [`Table::listens_until_ms`].
+    #[cfg(feature = "server")]
+    pub(crate) fn listens_until_ms(&self, now_ms: u64, earlier_ms: u64) -> u64 {
+        self.table.listens_until_ms(now_ms, earlier_ms)
+    }
+
     /// Notices a stall wherever it began, if the caller passes each reading of its clock here before it
     /// uses that time. `idle_ms` is the longest that it meant to sleep since the last reading. Returns
     /// whether there was a stall.

@@ -140,7 +140,7 @@ mod tests {
                 fs::remove_file(&path).unwrap();
             }
             let record = &mut server.monitor.record;
-            (file.save(|wants_all| record.save(wants_all, 0), || Ok(path.clone()))).unwrap();
+            (file.save(|wants_all| record.save(wants_all), || Ok(path.clone()))).unwrap();
             let saved = read(&path, LIMIT_BYTES).unwrap().unwrap();
             let topics = record.open.absent_topics().map(|it| it.name);
             assert!(

@@ -5,6 +5,7 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
@@ -186,6 +187,8 @@ impl Recorder {
         own_checks::run(shared, &mut own);
         let facts = Facts {
             up_ms: shared.clock.up_ms(),
+            listened_until_ms: Some(shared.counters.listens_until_ms.load(Ordering::Acquire)),
+            excess_bytes: usage::excess_bytes(shared),
             not_ready: readiness::not_ready(shared),
             own,
             full_tables: usage::all(shared).filter_map(|it| it.warning()).collect(),
@@ -207,6 +210,8 @@ impl Recorder {
             now,
             host_of,
         });
+        let open_bytes = state.monitor.record.open.bytes();
+        (shared.counters.present_bytes).store(open_bytes, Ordering::Relaxed);
         state.has_had_brokers |= state.monitor.record.open.brokers.ledger.bytes() > 0;
         present
     }
@@ -288,10 +293,7 @@ impl Recorder {
             if !has_file && !self.lock().has_had_brokers {
                 continue;
             }
-            let encode = |wants_all| {
-                let record = &mut self.lock().monitor.record;
-                record.save(wants_all, self.shared.clock.now().wall_ms)
-            };
+            let encode = |wants_all| self.lock().monitor.record.save(wants_all);
             let result = file.save(encode, || Ok(record_file::path(&tables_path.claim()?)));
             if !has_failed && let Err(error) = &result {
                 let file = file.path().display();

@@ -9,6 +9,8 @@ const NEARLY_FULL: f64 = 0.8;
 
 /// From this share of the memory limit on, the server warns. Load shedding begins only above half of it.
 const NEARLY_HALF: f64 = 0.45;
+/// From this share on, the record evicts its past, which must cause no warning and cost no connection.
+const NO_ROOM_FOR_PAST: f64 = 0.43;
 
 /// From this share of the connection limit on, the server warns.
 const NEARLY_ALL: f64 = 0.9;
@@ -47,6 +49,13 @@ pub(crate) fn connections(shared: &Shared) -> Usage {
         used: shared.load.connections.load(Ordering::Relaxed),
         limit: shared.connection_limit(),
     }
+}
+
+/// By how much the usage without requests in flight exceeds [`NO_ROOM_FOR_PAST`].
+pub(crate) fn excess_bytes(shared: &Shared) -> usize {
+    shared.load.limit_bytes().map_or(0, |limit| {
+        (shared.load.baseline_bytes()).saturating_sub((limit as f64 * NO_ROOM_FOR_PAST) as usize)
+    })
 }
 
 /// A warning for each limit of the tables or the memory that is nearly reached.

@@ -10,6 +10,7 @@ use crate::diagnosis::monitor::Item;
 use crate::route::Name;
 use crate::route::table::Table;
 use crate::route::table::journal::{Notes, Priority};
+use crate::rt;
 
 /// The limit of the waiting notes.
 const MAX_BYTES: usize = 16 << 20;
@@ -21,8 +22,8 @@ static BYTES: AtomicUsize = AtomicUsize::new(0);
 static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(MAX_BYTES);
 
 struct Queued {
-    /// Milliseconds since 1970.
-    time: i64,
+    /// By the monotonic clock, because the wall clock may be set while the item waits.
+    added_us: u64,
     item: Item,
     bytes: usize,
     /// That of the first snapshot with these changes.
@@ -67,9 +68,8 @@ pub(super) fn add_deleter(topic: Name, sender: String) {
 
 fn add(bytes: usize, item: Item, serial: u64) {
     BYTES.fetch_add(bytes, Ordering::Relaxed);
-    let time = Utc::now().timestamp_millis();
     ITEMS.push(Queued {
-        time,
+        added_us: rt::boot_time_us(),
         item,
         bytes,
         serial,
@@ -79,6 +79,7 @@ fn add(bytes: usize, item: Item, serial: u64) {
 impl Reader {
     /// The items whose changes the snapshot with this serial has, oldest first, with their times.
     pub(crate) fn take_until(&mut self, serial: u64) -> Vec<(i64, Item)> {
+        let boot_time_us = Utc::now().timestamp_micros() - rt::boot_time_us() as i64;
         let mut items = Vec::new();
         for _ in 0..=ITEMS.len() {
             self.next = self.next.take().or_else(|| ITEMS.pop());
@@ -86,7 +87,7 @@ impl Reader {
                 break;
             };
             BYTES.fetch_sub(queued.bytes, Ordering::Relaxed);
-            items.push((queued.time, queued.item));
+            items.push(((boot_time_us + queued.added_us as i64) / 1000, queued.item));
         }
         items
     }

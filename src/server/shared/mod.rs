@@ -251,6 +251,10 @@ pub(super) struct Counters {
     pub(super) upstream_queries: AtomicU64,
     /// Memory that old snapshots keep beyond what the size of the tables includes.
     pub(super) old_snapshots_bytes: AtomicUsize,
+    /// The most memory that a reader of the open incidents keeps alive, once they change.
+    pub(super) present_bytes: AtomicUsize,
+    /// A broker's silence counts until then. The writer moves this time on after it has excused its stalls.
+    pub(super) listens_until_ms: AtomicU64,
     /// Time from sending a change to the writer until its publication. Only the writer adds to it.
     pub(super) publications: CachePadded<Latencies>,
 }

@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use std::mem::{replace, take};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -76,6 +77,7 @@ impl WriterTask {
                     .overload
                     .note_behind(Resource::Cpu, now.mono_ms);
             }
+            self.note_listening(now);
             if now.mono_ms >= next_tick {
                 self.tick(now).await;
                 next_tick = self.shared.clock.mono_ms() + self.tick_ms;
@@ -224,7 +226,8 @@ impl WriterTask {
         }
     }
 
-    async fn tick(&mut self, now: Now) {
+    /// Tells the tables whether heartbeats may be waiting, and the health checks how long a silence counts.
+    fn note_listening(&mut self, now: Now) {
         // A core that does not run cannot report that it is behind.
         let is_stalled = |core: &CoreShared| core.stalled_ms(now.mono_ms) > STALL_MS;
         let overload = &self.shared.load.overload;
@@ -234,6 +237,12 @@ impl WriterTask {
             true => now.mono_ms,
             false => overload.last_behind_ms(),
         });
+        let until_ms = &self.shared.counters.listens_until_ms;
+        let next_ms = (self.writer).listens_until_ms(now.mono_ms, until_ms.load(Ordering::Relaxed));
+        until_ms.store(next_ms, Ordering::Release);
+    }
+
+    async fn tick(&mut self, now: Now) {
         let (clock, pace) = (self.shared.clock, Pace::default());
         let work = self.writer.tick(now, 0, self.phase(), &pace);
         self.busy_ms += busy_ms(|| clock.mono_ms(), in_slices(work)).await;

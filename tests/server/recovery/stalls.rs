@@ -53,6 +53,24 @@ fn close_while_frozen(site: &Site) {
 }
 
 #[test]
+#[ignore = "waits: the server is frozen for eight seconds"]
+fn freeze_makes_no_broker_late() {
+    let site = Site::start();
+    let registration = (BROKER.register(1, &["t"])).with("heartbeatTimeoutMillis", "10000");
+    let _broker = register(&site, &registration);
+    site.server.signal("STOP");
+    sleep(Duration::from_secs(8));
+    site.server.signal("CONT");
+    for _ in 0..2 {
+        assert_eq!(
+            site.json("/why?topic=t")["incidents"],
+            serde_json::json!([])
+        );
+        sleep(Duration::from_millis(500));
+    }
+}
+
+#[test]
 fn registration_on_an_older_connection_does_not_take_the_broker() {
     let site = Site::start();
     let registration = BROKER.register(1, &["t", "u"]);

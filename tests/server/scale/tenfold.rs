@@ -241,15 +241,7 @@ impl Cluster {
         let missing = "rocketmq_nameserver_missing_brokers";
         get("scrape", "/metrics", missing);
         let counted = self.sites[0].metric(missing, &[]) as usize;
-        let status = self.sites[0].get("/status").1;
-        let is_incomplete = status.contains("The record of missing brokers was full");
-        // A tenfold outage can fill the server's record of outages. The server must then say so, and still count
-        // as many missing brokers as a usual cluster has.
-        assert!(
-            counted == missing_brokers
-                || is_incomplete && (USUAL_BROKERS..missing_brokers).contains(&counted),
-            "{counted} of {missing_brokers} missing brokers"
-        );
+        assert_eq!(counted, missing_brokers);
         get("/status", "/status", "\"problems\":");
         get("/clusters", "/clusters", &self.cluster_of(self.sets - 1));
         for (list, name) in [("brokers", group), ("topics", topic)] {
