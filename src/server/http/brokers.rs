@@ -1,6 +1,7 @@
 //! `/brokers`: live and absent brokers with their health.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
@@ -12,11 +13,13 @@ use super::subjects::{Marks, Selector, Subjects};
 use crate::collect::CollectTree as _;
 use crate::diagnosis::checks::table::{BROKER_LATE, MASTER_SILENT, NO_MASTER};
 use crate::diagnosis::history;
+use crate::diagnosis::incident::Kind;
 use crate::diagnosis::present::Present;
 use crate::diagnosis::record::brokers::AbsentBroker;
 use crate::route::kv::drain::Drain;
 use crate::route::read::overview::Broker;
 use crate::route::snapshot::Snapshot;
+use crate::server::health::recorder::Recorder;
 use crate::server::shared::SharedRef;
 use crate::session::client_stats::Program;
 use crate::wire::pace::Pace;
@@ -201,15 +204,13 @@ impl Health {
     }
 }
 
-/// `incidents` are those of the broker name in the query.
-pub(super) fn list(
-    shared: SharedRef,
-    present: Present,
-    incidents: Option<Vec<history::Row>>,
-    query: Query,
-) -> Response {
+pub(super) fn list(shared: SharedRef, recorder: Arc<Recorder>, query: Query) -> Response {
     let window = Window::new(query.search, query.offset, query.limit);
     in_pieces(Slot::of(&shared), async move |pieces| {
+        let (present, incidents) = recorder.present_with(|record| {
+            let name = query.name.as_ref()?;
+            Some(history::of_subject(record, Kind::BrokerName, name))
+        });
         let snapshot = &*present.snapshot;
         if let Some(incidents) = &incidents {
             pieces.add_field("incidents", incidents)?;

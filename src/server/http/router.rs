@@ -11,6 +11,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use serde::Deserialize;
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use super::evict::evictable;
@@ -18,7 +19,6 @@ use super::history::lock;
 use super::reports::Reporter;
 use super::slots::Slot;
 use super::{brokers, clients, controller, json, metrics, status, topics};
-use crate::diagnosis::incident::Kind;
 use crate::diagnosis::rules::assessment::Assessment;
 use crate::diagnosis::writable::route_body;
 use crate::diagnosis::{history, why};
@@ -151,12 +151,17 @@ async fn show_metrics(State(reporter): State<Reporter>) -> Response {
 }
 
 /// Runs a future that must stay on this thread, because it reads the tables in slices. If the client
-/// closes the connection first, the future is dropped.
+/// closes the connection first, the future is dropped. Each may keep an old copy of the open incidents alive, so
+/// they run one after the other.
 fn local(
     response: impl Future<Output = Response> + 'static,
 ) -> impl Future<Output = Response> + Send {
+    static READING: Mutex<()> = Mutex::const_new(());
     let mut tasks = JoinSet::new();
-    tasks.spawn_local(evictable(Box::pin(response)));
+    tasks.spawn_local(evictable(Box::pin(async {
+        let _reading = READING.lock().await;
+        response.await
+    })));
     async move {
         match tasks.join_next().await {
             Some(Ok(Some(response))) => response,
@@ -193,26 +198,14 @@ async fn list_brokers(
     State(reporter): State<Reporter>,
     Query(query): Query<brokers::Query>,
 ) -> Response {
-    let read = |record: &_| {
-        Some(history::of_subject(
-            record,
-            Kind::BrokerName,
-            query.name.as_ref()?,
-        ))
-    };
-    let (present, incidents) = reporter.recorder.present_with(read);
-    brokers::list(reporter.shared, present, incidents, query)
+    brokers::list(reporter.shared, reporter.recorder, query)
 }
 
 async fn list_topics(
     State(reporter): State<Reporter>,
     Query(query): Query<topics::Query>,
 ) -> Response {
-    topics::list(
-        Slot::of(&reporter.shared),
-        reporter.recorder.present(),
-        query,
-    )
+    topics::list(reporter, query)
 }
 
 async fn explain(State(reporter): State<Reporter>, Query(query): Query<why::Query>) -> Response {

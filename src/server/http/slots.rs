@@ -1,6 +1,8 @@
-//! Limits the pages that are written at once, because each holds a sorted list of all its rows.
+//! Limits the pages that are written at once, because each holds a sorted list of all its rows, and may keep an old
+//! copy of the open incidents alive. So a page reads those only when it has its slot.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
@@ -53,6 +55,7 @@ impl Slot {
         memory::measure(&self.shared);
         // Sorting needs a list twice.
         let bytes = 2 * self.shared.published.load().size.list_bytes();
-        self.shared.load.has_headroom_for_page(bytes)
+        let present_bytes = self.shared.counters.present_bytes.load(Ordering::Relaxed);
+        (self.shared.load).has_headroom_for_page(bytes + present_bytes)
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use strum::{EnumIter, IntoEnumIterator as _};
 
 use super::json::{Window, in_pieces};
+use super::reports::Reporter;
 use super::slots::Slot;
 use super::subjects::{Marks, Selector, Subjects};
 use crate::diagnosis::present::Present;
@@ -113,9 +114,10 @@ impl Health {
     }
 }
 
-pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
+pub(super) fn list(reporter: Reporter, query: Query) -> Response {
     let window = Window::new(query.search, query.offset, query.limit);
-    in_pieces(slot, async move |pieces| {
+    in_pieces(Slot::of(&reporter.shared), async move |pieces| {
+        let present = reporter.recorder.present();
         let (snapshot, pace) = (&*present.snapshot, Pace::default());
         let subjects = Subjects::of_topics(&present, query.check.as_ref()).await;
         let mut routed = match query.name.as_deref() {

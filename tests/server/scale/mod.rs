@@ -2,6 +2,7 @@
 
 mod costs;
 mod outages;
+mod record;
 mod tenfold;
 mod verdicts;
 
