@@ -32,12 +32,17 @@ pub(crate) fn assert_page_has_table(page: &str, table: &str) {
     });
 }
 
+/// The same for a whole file, such as the snapshot of an output.
+pub(crate) fn assert_file_is(path: &str, generated: &str) {
+    assert_part_is(path, generated, |text| 0..text.len());
+}
+
 fn assert_part_is(page: &str, generated: &str, find: impl FnOnce(&str) -> Range<usize>) {
     // Several tests may rewrite parts of one page.
     static PAGES: Mutex<()> = Mutex::new(());
     let _lock = PAGES.lock();
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(page);
-    let mut text = fs::read_to_string(&path).expect(page);
+    let mut text = fs::read_to_string(&path).unwrap_or_default();
     let part = find(&text);
     if std::env::var_os("UPDATE_MANUAL").is_some() {
         text.replace_range(part, generated);
@@ -51,7 +56,7 @@ fn assert_part_is(page: &str, generated: &str, find: impl FnOnce(&str) -> Range<
     assert!(
         found == generated,
         "{page} differs from the code.\npage: {in_page}\ncode: {in_code}\n\
-         Rewrite it with: UPDATE_MANUAL=1 cargo test --lib manual"
+         To rewrite it, run this test with UPDATE_MANUAL=1."
     );
 }
 

@@ -12,4 +12,5 @@ mod oracle;
 mod outages;
 mod repairs;
 pub(crate) mod server;
+mod stories;
 mod world;
