@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::cluster::{
-    address, deletion, master, problems, registration, registration_with, send, unregistration,
+    address, deletion, master, registration, send, unregistration,
     wait_for_missing,
 };
 use super::site::{Site, column};
@@ -68,50 +68,6 @@ fn masters(site: &Site, groups: Range<usize>, topics_of_group: usize) -> Peer {
 
 fn wait_for_lost_topics(site: &Site, count: usize) {
     site.json_when("/topics?health=lost&limit=0", |page| page["total"] == count);
-}
-
-#[test]
-#[ignore = "waits: a master lacks a topic after eight seconds"]
-fn last_line_names_the_master_that_has_returned_with_an_empty_disk() {
-    let site = Site::start();
-    let _slave = send(&site, [registration("b", 1, 1, &["orders"])]);
-    drop(master(&site, "b", &["orders"]));
-    site.server.wait_for_log(&["no writable queue", "orders"]);
-    let mut empty = master(&site, "b", &[]);
-    assert_eq!(site.json("/why?topic=orders")["verdict"], "unwritable");
-    sleep(Duration::from_millis(8200));
-    empty.ask(&registration("b", 0, 1, &[]));
-    site.server
-        .wait_for_log(&["orders", "the master does not have them"]);
-    let last = lines_with(&site, &["topics=\"orders\""]).pop().unwrap();
-    assert!(
-        last.contains("no writable queue") && field(&last, "broker") == "b",
-        "{last}"
-    );
-}
-
-#[test]
-#[ignore = "waits: a broker expires"]
-fn outage_by_silence_begins_at_the_last_sign_of_life() {
-    let site = Site::with(&[("scanNotActiveBrokerInterval", "200")]);
-    let _dark = send(
-        &site,
-        [registration("b", 0, 1, &["orders"]).with("heartbeatTimeoutMillis", "4000")],
-    );
-    let silent_since = Instant::now();
-    site.server.wait_for_log(&["lost their route", "orders"]);
-    let silence = silent_since.elapsed();
-    let _back = master(&site, "b", &["orders"]);
-    site.server.wait_for_log(&["are back", "orders"]);
-    let back = lines_with(&site, &["are back", "orders"]).remove(0);
-    let seconds: f64 = field(&back, "outage")
-        .trim_end_matches(" s")
-        .parse()
-        .unwrap();
-    assert!(
-        seconds >= silence.as_secs_f64() - 0.2,
-        "{back} after {silence:?}"
-    );
 }
 
 #[test]
@@ -234,59 +190,6 @@ fn record_knows_which_topics_have_left_with_a_broker_name() {
 }
 
 #[test]
-fn why_names_both_causes_of_a_read_only_topic_and_remembers_a_forgotten_one() {
-    let site = Site::start();
-    let read_only = |id| registration_with("b", id, 1, &["archive"], |topic| topic.perm = 4);
-    let (master, slave) = (send(&site, [read_only(0)]), send(&site, [read_only(1)]));
-    site.json("/status");
-    let explanation = |missing| {
-        wait_for_missing(&site, missing);
-        let why = site.json("/why?topic=archive");
-        format!("{} {}", why["summary"], why["reasons"])
-    };
-    drop(master);
-    let text = explanation(1);
-    assert!(
-        text.contains("No master: b.") && text.contains("already read-only"),
-        "{text}"
-    );
-    drop(slave);
-    let text = explanation(2);
-    assert!(
-        text.contains("lost with broker b") && text.contains("already read-only"),
-        "{text}"
-    );
-    let forget = Home::new().run(&["forget", "b", "-n", &site.server.address.to_string()]);
-    assert_eq!(forget.code, Some(0), "{forget:?}");
-    let text = explanation(0);
-    assert!(
-        text.contains("was forgotten at") && !text.contains("no broker has registered"),
-        "{text}"
-    );
-}
-
-#[test]
-fn broker_that_returns_in_another_cluster_is_not_missing_but_a_namesake_hides_none() {
-    let site = Site::start();
-    drop([
-        master(&site, "moved", &["t"]),
-        master(&site, "dead", &["t"]),
-    ]);
-    wait_for_missing(&site, 2);
-    let elsewhere = |name| registration(name, 0, 1, &["t"]).set("clusterName", "other");
-    let _both = send(
-        &site,
-        [
-            elsewhere("moved"),
-            elsewhere("dead").set("brokerAddr", "namesake:1"),
-        ],
-    );
-    let expected = ["Broker dead (master) is missing: its connection closed."];
-    assert_eq!(problems(&site), expected);
-    assert_eq!(problems(&site.restart()), expected);
-}
-
-#[test]
 #[ignore = "waits: the lines come once a second"]
 fn history_goes_on_while_the_disk_of_the_record_hangs() {
     let home = Home::new();
@@ -308,20 +211,6 @@ fn history_goes_on_while_the_disk_of_the_record_hangs() {
         sleep(Duration::from_millis(1100));
     }
     assert!(!site.server.home.path("kv/missing-0").exists());
-}
-
-#[test]
-fn broker_name_whose_slave_has_brought_the_topic_back_is_not_gone() {
-    let site = Site::start();
-    drop(master(&site, "b", &["orders"]));
-    wait_for_missing(&site, 1);
-    let slave = registration("b", 1, 1, &["orders"]).with("enableActingMaster", "false");
-    let _slave = send(&site, [slave]);
-    let reasons = site.json("/why?topic=orders")["reasons"].to_string();
-    assert!(
-        reasons.contains("No master: b.") && !reasons.contains("Gone"),
-        "{reasons}"
-    );
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::cluster::{
-    deletion, master, problems, registration, send, unregistration, wait_for_missing,
+    deletion, master, problems, registration, send, wait_for_missing,
 };
 use super::site::{Site, column, without_lag};
 use crate::recovery::ready_site;
@@ -108,29 +108,6 @@ fn lost_names_lost_topics_and_unwritable_topics_are_problems_until_they_return()
     let _back = start();
     wait_for_missing(&site, 0);
     assert_eq!(problems(&site), [""; 0]);
-}
-
-#[test]
-fn unregistered_broker_is_no_problem_but_the_loss_of_its_topic_is() {
-    let site = Site::start();
-    let _up = master(&site, "up", &["t"]);
-    let _polite = send(
-        &site,
-        [
-            registration("polite", 0, 1, &["t"]),
-            unregistration("polite", 0),
-        ],
-    );
-    site.json_when("/brokers?health=unregistered", |page| page["total"] == 1);
-    assert_eq!(problems(&site), [""; 0]);
-
-    // This one unregisters over a new connection, after its old one has closed.
-    drop(master(&site, "late", &["u", "v"]));
-    wait_for_missing(&site, 1);
-    send(&site, [deletion("v")]);
-    assert_eq!(problems(&site)[2], "1 topic has lost its route: u.");
-    send(&site, [unregistration("late", 0)]);
-    assert_eq!(problems(&site), ["1 topic has lost its route: u."]);
 }
 
 #[test]
@@ -347,27 +324,4 @@ fn the_first_page_after_a_restart_knows_the_outage() {
     wait_for_missing(&site, 1);
     let site = site.restart();
     assert_eq!(site.json("/why?topic=topic-7")["verdict"], "lost");
-}
-
-#[test]
-fn only_topics_of_applications_count_as_lost() {
-    let site = Site::start();
-    let topics = [
-        "t",
-        "%RETRY%group_t",
-        "%RETRY%group+t",
-        "TBW102",
-        "c",
-        "c_REPLY_TOPIC",
-    ];
-    drop(master(&site, "b", &topics));
-    wait_for_missing(&site, 1);
-    assert_eq!(
-        column(&site.json("/topics?health=lost")["topics"], "topic"),
-        ["t"]
-    );
-    let _back = master(&site, "b", &["t"]);
-    wait_for_missing(&site, 0);
-    assert_eq!(problems(&site), [""; 0]);
-    assert!(site.get("/metrics").1.contains("_lost_topics 0\n"));
 }

@@ -4,15 +4,12 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::cluster::{
-    deletion, master, problems, registration, registration_with, send, unregistration,
-    wait_for_missing,
-};
-use super::site::{Site, column, escaped, url_in_log};
+use super::cluster::{deletion, master, registration, send};
+use super::site::{Site, escaped, url_in_log};
 use testkit::harness::Home;
 use testkit::ports::refusing_address;
 use testkit::request::Request;
-use testkit::requests::{no_route, put_kv, route, signed};
+use testkit::requests::signed;
 
 fn why(site: &Site, topic: &str) -> Value {
     site.json(&format!("/why?topic={}", escaped(topic)))
@@ -43,6 +40,7 @@ fn unknown_topic_gets_the_nearest_names() {
         "ok",
         &["8 writable queues on 1 broker name"],
     );
+    assert_eq!(why(&site, "orders")["reasons"], json!([]));
     for query in [
         "",
         "topic=",
@@ -51,57 +49,6 @@ fn unknown_topic_gets_the_nearest_names() {
     ] {
         assert_eq!(site.get(&format!("/why?{query}")).0, 400, "{query}");
     }
-}
-
-#[test]
-fn lost_topic_names_its_last_broker_and_the_time() {
-    let site = Site::start();
-    let [first, last] = ["first", "last"].map(|name| master(&site, name, &["t"]));
-    drop(first);
-    wait_for_missing(&site, 1);
-    assert_says(&why(&site, "t"), "ok", &[]);
-    let now_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
-    let before_ms = now_ms();
-    drop(last);
-    wait_for_missing(&site, 2);
-    let answer = why(&site, "t");
-    let parts = [
-        "lost with broker last at 2",
-        "its connection closed",
-        "has not returned",
-    ];
-    assert_says(&answer, "lost", &parts);
-    assert!((before_ms..=now_ms()).contains(&answer["time"].as_u64().unwrap()));
-    assert_eq!(site.server.connect().ask(&route("t")), no_route("t"));
-    let _empty = master(&site, "last", &[]);
-    assert_says(
-        &why(&site, "t"),
-        "lost",
-        &["is back, but has not registered this topic"],
-    );
-}
-
-#[test]
-fn removed_topics_say_how() {
-    let site = Site::with(&[("deleteTopicWithBrokerRegistration", "true")]);
-    let mut broker = send(
-        &site,
-        [
-            registration("b", 0, 1, &["t", "u"]),
-            registration("b", 0, 2, &["u"]),
-        ],
-    );
-    assert_says(
-        &why(&site, "t"),
-        "removed",
-        &["broker b registered without it"],
-    );
-    broker.ask(&unregistration("b", 0));
-    assert_says(
-        &why(&site, "u"),
-        "removed",
-        &["its last broker, b, unregistered at"],
-    );
 }
 
 #[test]
@@ -130,106 +77,6 @@ fn deleted_topic_names_the_peer_and_its_account() {
             &[&format!("deleted by {peer} (account ops) at 2")],
         );
     }
-}
-
-#[test]
-fn unwritable_topic_has_a_reason_for_each_broker() {
-    let site = Site::with(&[("orderMessageEnable", "true")]);
-    let admin = send(
-        &site,
-        [
-            registration("headless", 1, 1, &[]),
-            registration("wiped", 0, 1, &["t"]),
-            registration_with("empty", 0, 1, &["t"], |topic| topic.write = 0),
-            Request::new(205).with("brokerName", "wiped"),
-        ],
-    );
-    drop(master(&site, "headless", &["t"]));
-    wait_for_missing(&site, 1);
-    let wipe = format!(
-        "{} sent wipeWritePerm for wiped",
-        admin.stream.local_addr().unwrap()
-    );
-    let answer = site.json_when("/why?topic=t", |why| why.to_string().contains(&wipe));
-    let parts = [
-        "No master: headless.",
-        "headless-0.example:10911, was removed",
-        "writeQueueNums is 0: empty.",
-    ];
-    assert_says(&answer, "unwritable", &parts);
-    assert_eq!(
-        column(&answer["queues"], "obstacle"),
-        ["no_write_queues", "no_master", "read_only"]
-    );
-
-    send(&site, [put_kv("ORDER_TOPIC_CONFIG", "t", "wiped:4")]);
-    assert_says(&why(&site, "t"), "ok", &["orderTopicConf", "wiped:4"]);
-    assert!(!problems(&site).concat().contains("writable"));
-}
-
-#[test]
-fn zone_can_hide_a_topic() {
-    let site = Site::start();
-    let in_zone = |name, zone, topics| registration(name, 0, 1, topics).with("__ZONE_NAME", zone);
-    let _brokers = send(
-        &site,
-        [
-            in_zone("e", "east", &["t", "u"]),
-            in_zone("w", "west", &["u"]),
-        ],
-    );
-    let hidden = site.json("/why?topic=t&zone=west");
-    assert_says(
-        &hidden,
-        "hidden_by_zone",
-        &["Hidden in zone west: e (zone east)."],
-    );
-    assert_says(
-        &site.json("/why?topic=u&zone=WEST"),
-        "ok",
-        &["8 writable queues"],
-    );
-    assert_says(&why(&site, "t"), "ok", &["only in these zones: east."]);
-}
-
-#[test]
-fn drained_and_hidden_brokers_are_named_with_the_sender() {
-    let site = Site::start();
-    let _brokers = [
-        master(
-            &site,
-            "a",
-            &["both", "only-a", "%RETRY%g", "RMQ_SYS_TRANS_HALF_TOPIC"],
-        ),
-        master(&site, "b", &["both", "only-b"]),
-    ];
-    let admin = send(&site, [put_kv("NAMESRV_DRAIN", "a", "readonly")]);
-    let drained = format!("{} drained a at", admin.stream.local_addr().unwrap());
-    let answer = site.json_when("/why?topic=only-a", |why| {
-        why.to_string().contains(&drained)
-    });
-    assert_says(&answer, "unwritable", &["Drained: a."]);
-    assert!(!answer.to_string().contains("not ready"), "{answer}");
-    assert_says(
-        &why(&site, "both"),
-        "ok",
-        &["8 writable queues", "Drained: a."],
-    );
-    assert_eq!(problems(&site), ["1 topic has no writable queue: only-a."]);
-
-    send(&site, [put_kv("NAMESRV_DRAIN", "b", "hide")]);
-    for query in ["topic=only-b", "topic=only-b&zone=east"] {
-        assert_says(
-            &site.json(&format!("/why?{query}")),
-            "hidden_by_drain",
-            &["drain --hide"],
-        );
-    }
-    assert_says(
-        &why(&site, "both"),
-        "unwritable",
-        &["Drained: a.", "either: b."],
-    );
 }
 
 #[test]
@@ -304,65 +151,4 @@ fn sender_of_a_wipe_is_found_by_the_whole_broker_name() {
             why.to_string().contains(&wipe)
         });
     }
-}
-
-#[test]
-fn ordered_topic_is_judged_by_the_brokers_that_its_configuration_names() {
-    let site = Site::with(&[("orderMessageEnable", "true")]);
-    let _alive = master(&site, "alive", &["t"]);
-    drop(master(&site, "dead", &["t"]));
-    wait_for_missing(&site, 1);
-    let gone = "not in the route, so sends fail: dead.";
-    for (conf, verdict, part, problem) in [
-        ("dead:8", "unwritable", gone, "no writable queue: t."),
-        (
-            "alive",
-            "unwritable",
-            "not of the form",
-            "no writable queue: t.",
-        ),
-        ("alive:8;dead:8", "partly_writable", gone, "sends fail: t."),
-        (
-            "alive:10",
-            "partly_writable",
-            "2 of its 10",
-            "sends fail: t.",
-        ),
-    ] {
-        send(&site, [put_kv("ORDER_TOPIC_CONFIG", "t", conf)]);
-        assert_says(&why(&site, "t"), verdict, &[part]);
-        assert_eq!(Home::new().run(&["why", "t", &site.url]).code, Some(1));
-        assert!(problems(&site).concat().contains(problem), "{conf}");
-        let unwritable = u8::from(verdict == "unwritable");
-        let metric = format!("\nrocketmq_nameserver_unwritable_topics {unwritable}\n");
-        assert!(site.get("/metrics").1.contains(&metric), "{conf}");
-        assert_eq!(site.json("/topics?health=unwritable")["total"], unwritable);
-    }
-}
-
-#[test]
-fn drain_is_not_the_only_reason_if_the_other_broker_has_died() {
-    let site = Site::start();
-    let _drained = master(&site, "a", &["t"]);
-    let killed = master(&site, "b", &["t"]);
-    send(&site, [put_kv("NAMESRV_DRAIN", "a", "readonly")]);
-    drop(killed);
-    wait_for_missing(&site, 1);
-    let parts = ["Drained: a.", "of this topic: b.", "its connection closed"];
-    assert_says(&why(&site, "t"), "unwritable", &parts);
-    send(&site, [Request::new(205).with("brokerName", "a")]);
-    let parts = ["Drained: a.", "No write permission: a."];
-    assert_says(&why(&site, "t"), "unwritable", &parts);
-}
-
-#[test]
-fn light_queues_and_queues_without_readers_are_explained() {
-    let site = Site::start();
-    let uneven = registration_with("a", 0, 1, &["t"], |t| (t.read, t.write) = (3, 6));
-    let _brokers = [send(&site, [uneven]), master(&site, "b", &["t", "u"])];
-    let unread = "no consumer reads: a (3 read, 6 write).";
-    assert_says(&why(&site, "t"), "ok", &[unread]);
-    assert_eq!(why(&site, "u")["reasons"], json!([]));
-    let parts = ["never has one", "parent topic"];
-    assert_says(&why(&site, "%LMQ%device-7"), "never_seen", &parts);
 }

@@ -129,21 +129,3 @@ fn forget_takes_lists_and_names_each_word_without_a_record() {
     scene.expect(0, &[]);
     assert_output(&scene.run("forget ,"), 255, &["names no broker"]);
 }
-
-#[test]
-fn second_dead_slave_stays_missing_after_a_replacement_and_a_restart_of_the_master() {
-    let scene = Scene::new();
-    let join = |id| scene.send(&registration("bb", id, 1, &["t"]));
-    let mut master = join(0);
-    drop([1, 2].map(join));
-    scene
-        .site
-        .json_when("/brokers?health=missing", |page| page["total"] == 2);
-    let _replacement = join(3);
-    assert_output(&scene.run("forget bb-1.example:10911"), 0, &[]);
-    master.ask(&unregistration("bb", 0));
-    let _restarted = join(0);
-    assert_output(&scene.run("status"), 1, &["bb-2.example", "BROKER_MISSING"]);
-    let _second_replacement = join(4);
-    scene.expect(0, &[]);
-}

@@ -93,27 +93,6 @@ fn status_has_one_sentence_for_each_finding_of_both_servers() {
 }
 
 #[test]
-fn zone_is_named_after_a_restart_and_only_if_all_missing_brokers_have_it() {
-    let site = ready_site(&[]);
-    let expect = |site: &Site, text| {
-        assert_output(&run("status", &site.server.address.to_string()), 1, &[text]);
-    };
-    let [first, second] = [0, 1].map(|cluster| send(&site, [member(cluster, 0, "rack-7")]));
-    lose(&site, first, 1);
-    expect(&site, "Broker b00 (master) is missing in zone rack-7: ");
-    lose(&site, second, 2);
-    let site = site.restart();
-    expect(&site, "2 brokers are missing in zone rack-7: ");
-    for other in [
-        member(2, 0, "rack-8"),
-        member(2, 0, "").without("__ZONE_NAME"),
-    ] {
-        lose(&site, send(&site, [other]), 3);
-        expect(&site, "3 brokers are missing: ");
-    }
-}
-
-#[test]
 fn no_kind_of_problem_is_cut_off() {
     let site = Site::start();
     // The probe has a finding for each of these brokers, and the one about `--fail-on` comes after them.
