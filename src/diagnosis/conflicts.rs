@@ -1,20 +1,17 @@
-//! Describes conflicts between live brokers, for the status page, `why` and the metrics.
+//! Conflicts between live brokers, with the hosts from which the brokers connect.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::slice::from_ref;
 
-use super::checks::finding::{Failing, Finding, Findings};
-use super::checks::table::{BROKER_CONFLICT, MASTER_DEPOSED};
 use crate::route::snapshot::collisions::{Claim, Conflict, ConflictKind};
 use crate::settings::host::ip_address;
 
 /// Further conflicts are only counted, which bounds a page and the series of a metric.
-const MAX_NAMED: usize = 10;
+pub(super) const MAX_NAMED: usize = 10;
 
 /// A conflict, with the hosts from which its brokers connect.
 pub(crate) struct LocatedConflict {
     pub(crate) claims: [Claim; 2],
-    kind: ConflictKind,
+    pub(super) kind: ConflictKind,
     hosts: [Option<IpAddr>; 2],
 }
 
@@ -32,48 +29,13 @@ impl LocatedConflict {
         (self.kind == ConflictKind::DeposedMaster).then_some(&self.claims[0])
     }
 
-    /// The successor of a deposed master is not at fault.
-    fn subjects(&self) -> impl Iterator<Item = Failing> {
-        let claims = self
-            .deposed_master()
-            .map_or(&self.claims[..], from_ref)
-            .iter();
-        claims.map(|it| Failing::name(it.broker_name.clone(), "").at(&it.addr, None))
-    }
-
-    fn peers(&self) -> [String; 2] {
+    pub(super) fn peers(&self) -> [String; 2] {
         [0, 1].map(|index| {
             let (claim, host) = (&self.claims[index], self.hosts[index]);
             let (name, id, addr) = (&claim.broker_name, claim.broker_id, &claim.addr);
             let origin = host.map_or_default(|host| format!(", connected from {host}"));
             format!("{name} (id {id} at {addr}{origin})")
         })
-    }
-
-    fn finding(&self) -> Finding {
-        let ([a, b], [first, second]) = (&self.claims, self.peers());
-        if self.kind == ConflictKind::DeposedMaster {
-            let text = format!(
-                "The deposed master {first} still registers as master, so it cannot reach the controllers. \
-                 Its successor is {second}."
-            );
-            return Finding::new(MASTER_DEPOSED, text);
-        }
-        let problem = if (&a.broker_name, a.broker_id) == (&b.broker_name, b.broker_id) {
-            "have the same name and id, so routes show only one of them at a time. Give each its own \
-             brokerName or brokerId"
-        } else {
-            "announce the same address, so clients may reach the wrong one. Give each its own brokerIP1 \
-             or listenPort"
-        };
-        let mut finding = Finding::new(
-            BROKER_CONFLICT,
-            format!("The live brokers {first} and {second} {problem}."),
-        );
-        if self.kind == ConflictKind::Mirrored {
-            finding.remedy += " If they are one broker on two networks, name this server only once in its namesrvAddr.";
-        }
-        finding
     }
 }
 
@@ -110,23 +72,6 @@ pub(crate) fn name_peers(conflicts: &[LocatedConflict]) -> Vec<[String; 2]> {
         .collect()
 }
 
-/// Adds the conflicts of the broker names that `is_wanted` accepts.
-pub(super) fn check(
-    conflicts: &[LocatedConflict],
-    is_wanted: impl Fn(&str) -> bool,
-    findings: &mut Findings,
-) {
-    let mut conflicts = Vec::from_iter(conflicts);
-    conflicts.retain(|it| it.claims.iter().any(|claim| is_wanted(&claim.broker_name)));
-    let (named, others) = conflicts.split_at(conflicts.len().min(MAX_NAMED));
-    (findings.0).extend(named.iter().map(|it| it.finding().of(it.subjects())));
-    if !others.is_empty() {
-        let text = format!("{} pairs of brokers conflict in all.", conflicts.len());
-        let subjects = others.iter().flat_map(|it| it.subjects());
-        findings.add_of(BROKER_CONFLICT, Some(text), subjects);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -155,12 +100,5 @@ mod tests {
         ] {
             assert_eq!(conflict(kind, hosts).is_one_process(), is_one, "{hosts:?}");
         }
-    }
-
-    #[test]
-    fn deposed_master_is_not_advised_to_change_its_name() {
-        let Finding { code, text, .. } = conflict(ConflictKind::DeposedMaster, ["", ""]).finding();
-        assert_eq!(code, "MASTER_DEPOSED");
-        assert!(text.contains("cannot reach the controllers") && !text.contains("brokerName"));
     }
 }

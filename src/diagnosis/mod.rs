@@ -3,7 +3,7 @@
 //! An **incident** is one health check's finding about one subject, with a beginning, an end and a cause. The
 //! [`monitor`] runs the [`rules`] of the [`checks`] on whatever has changed, and keeps their incidents in the [`record`], from
 //! which the [`lines`] of the log come. The status page, the commands, the metrics and [`why`] run the same
-//! rules on the same [`present`].
+//! rules on the same [`present`]. Rules return facts, and [`words`] come last.
 
 pub(crate) mod checks;
 pub(crate) mod conflicts;
@@ -23,4 +23,5 @@ pub(crate) mod system_topics;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod why;
+pub(crate) mod words;
 pub(crate) mod writable;

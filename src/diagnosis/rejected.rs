@@ -4,20 +4,15 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::checks::finding::{Failing, Finding};
-use super::checks::table::BROKER_REJECTED;
 use super::conflicts::host_of;
 use super::incident::Departure;
 use super::record::open::Open;
 use crate::collect::CollectTree as _;
-use crate::diagnosis::phrases::{NAMES, list, quoted};
 use crate::route::snapshot::Snapshot;
 use crate::session::client_stats::Report;
 use crate::session::tally::{ClaimedBroker, Ground};
 use crate::settings::accounts::Role;
 
-/// The remedy for what a rejected broker has taken along. It does not help to start a broker that runs.
-pub(super) const SEE_REJECTION: &str = "The broker runs, so follow the remedy of BROKER_REJECTED.";
 /// A request without the broker's address cannot be matched with a later success. Brokers repeat such
 /// requests to the controller every five seconds.
 const ANONYMOUS_RETENTION_MS: u64 = 15_000;
@@ -111,31 +106,13 @@ impl RejectedBrokers {
         Self(found)
     }
 
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(|broker| &*broker.name)
+    /// For each broker: its name, the host that it connects from, and the reason.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, IpAddr, &str)> {
+        (self.0.iter()).map(|(broker, (host, reason))| (&*broker.name, *host, &**reason))
     }
 
     pub(crate) fn count(&self) -> usize {
         self.0.len()
-    }
-
-    /// One finding for each reason, about the broker names that `is_wanted` accepts.
-    pub(crate) fn findings(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<Finding> {
-        let mut by_reason = BTreeMap::<_, Vec<_>>::new();
-        for (broker, (source, reason)) in self.0.iter().filter(|(it, _)| is_wanted(&it.name)) {
-            let brokers = by_reason.entry(reason).or_default();
-            brokers.push((&*broker.name, source));
-        }
-        let findings = by_reason.into_iter().map(|(reason, mut brokers)| {
-            brokers.dedup();
-            let plural = if brokers.len() == 1 { "" } else { "s" };
-            let label = |(name, source): &(&str, _)| format!("{} (from {source})", quoted(name));
-            let names = list(brokers.iter().take(NAMES).map(label), brokers.len());
-            let text = format!("This server rejects the broker{plural} {names}: {reason}.");
-            let subjects = brokers.iter().map(|it| Failing::name(it.0, reason.clone()));
-            Finding::new(BROKER_REJECTED, text).of(subjects)
-        });
-        findings.collect()
     }
 
     pub(crate) fn contains(&self, name: &str, addr: Option<&str>) -> bool {

@@ -1,7 +1,7 @@
 //! Keeps the text of `status` and `why` short: equal items of several servers appear once, and a long section
 //! still shows each kind of line.
 
-use crate::diagnosis::checks::finding::{Finding, remedies};
+use crate::diagnosis::checks::finding::Finding;
 
 /// A section with more lines is abridged.
 const MAX_SECTION_LINES: usize = 20;
@@ -13,7 +13,7 @@ const MIN_LINES_OF_KIND: usize = 3;
 pub(crate) struct Entry {
     /// For example, the code of a check.
     pub(super) kind: String,
-    pub(super) text: String,
+    pub(crate) text: String,
 }
 
 impl Entry {
@@ -29,12 +29,14 @@ impl Entry {
         }
     }
 
+    /// One line for each different remedy.
     pub(crate) fn remedies<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Vec<Self> {
-        let entry = |text: String| Self {
-            kind: text.split(':').next().unwrap_or_default().to_owned(),
-            text,
-        };
-        remedies(findings).into_iter().map(entry).collect()
+        let entries = findings.into_iter().map(|it| Self {
+            kind: it.code.clone(),
+            text: format!("{}: {}", it.code, it.remedy),
+        });
+        let distinct = group_equal(entries.map(|it| ((), it)), Self::eq);
+        distinct.into_iter().map(|(_, entry)| entry).collect()
     }
 }
 

@@ -19,8 +19,8 @@ use super::output::{self, DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, prin
 use super::probe::{self, Probe, Targets};
 use super::status::sections::{Entry, add_section};
 use super::suggest::SettingsArgs;
-use crate::diagnosis::checks::finding::{Finding, Findings, remedies};
-use crate::diagnosis::checks::table::Severity;
+use crate::diagnosis::checks::finding::{Finding, Findings};
+use crate::diagnosis::checks::table::{self as check, Check, Severity};
 use crate::diagnosis::phrases::shell_word;
 use crate::diagnosis::report::ReportQuery;
 use crate::server::process::threads::on_each;
@@ -32,6 +32,12 @@ use sources::{Source, is_web_address, page_of};
 
 /// Timeout for the response of one server.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The remedies of these problems only point to this command.
+const EXPLAINED: [&Check; 3] = [
+    check::TOPIC_UNWRITABLE,
+    check::TOPIC_PARTLY_WRITABLE,
+    check::QUEUES_UNREAD,
+];
 
 #[derive(Debug, clap::Args)]
 pub(super) struct WhyOptions {
@@ -76,15 +82,12 @@ impl Explanation {
         lines.extend(self.reasons.iter().map(|reason| format!("  {reason}")));
         lines.extend(self.commands.iter().map(|command| format!("    {command}")));
         lines.extend(self.addresses().map(|addresses| format!("  {addresses}")));
-        // Some remedies only point to this command.
-        let problems = self
-            .checks
-            .of(Severity::Problem)
-            .filter(|it| !it.remedy.contains("`namesrv why"));
+        let problems = self.checks.of(Severity::Problem);
+        let problems = problems.filter(|it| !EXPLAINED.iter().any(|check| it.is(check)));
         lines.extend(
-            remedies(problems)
+            Entry::remedies(problems)
                 .iter()
-                .map(|remedy| format!("  {remedy}")),
+                .map(|it| format!("  {}", it.text)),
         );
         Answer {
             summary: &self.summary,
@@ -341,7 +344,16 @@ fn page_error(error: ureq::Error) -> io::Error {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::server::process::escape::printable;
+
+    #[test]
+    fn no_printed_remedy_points_back_to_this_command() {
+        for check in check::all().filter(|it| it.severity == Severity::Problem) {
+            let points_here = Finding::new(check, "").remedy.contains("`namesrv why");
+            assert_eq!(points_here, EXPLAINED.contains(&check), "{}", check.code);
+        }
+    }
 
     #[test]
     fn names_cannot_control_the_terminal() {

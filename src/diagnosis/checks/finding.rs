@@ -1,12 +1,9 @@
-//! The result of a health check that has failed.
-
-use std::borrow::Cow;
+//! The words about a health check that has failed, as reports and pages carry them.
 
 use serde::{Deserialize, Serialize};
 
 use super::table::{Check, Severity};
 use crate::diagnosis::phrases::shell_word;
-use crate::route::Name;
 
 /// The fields are texts, so that a command can show the checks of a later release.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,35 +15,6 @@ pub(crate) struct Finding {
     /// The groups whose brokers lack topics.
     #[serde(default, rename = "brokerNames", skip_serializing_if = "Vec::is_empty")]
     pub(crate) broker_names: Vec<String>,
-    /// The brokers and broker names that fail the check. Each gets an incident.
-    #[serde(skip)]
-    pub(crate) subjects: Vec<Failing>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Failing {
-    pub(crate) broker_name: Name,
-    /// Set if the subject is one broker.
-    pub(crate) addr: Option<Name>,
-    /// When the failure began, if that is known.
-    pub(crate) since: Option<i64>,
-    /// Empty if the check's code says all.
-    pub(crate) why: Cow<'static, str>,
-}
-
-impl Failing {
-    pub(crate) fn name(broker_name: impl Into<Name>, why: impl Into<Cow<'static, str>>) -> Self {
-        Self {
-            broker_name: broker_name.into(),
-            why: why.into(),
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn at(mut self, addr: &Name, since: Option<i64>) -> Self {
-        (self.addr, self.since) = (Some(addr.clone()), since);
-        self
-    }
 }
 
 impl Finding {
@@ -57,7 +25,6 @@ impl Finding {
             text: text.into(),
             remedy: check.remedy.to_owned(),
             broker_names: Vec::new(),
-            subjects: Vec::new(),
         }
     }
 
@@ -71,17 +38,6 @@ impl Finding {
             self.text.insert_str(0, "At least ");
         }
         self
-    }
-
-    pub(crate) fn of(mut self, subjects: impl IntoIterator<Item = Failing>) -> Self {
-        self.subjects.extend(subjects);
-        self
-    }
-
-    pub(crate) fn of_names(self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
-        self.of(names
-            .into_iter()
-            .map(|name| Failing::name(name.as_ref(), "")))
     }
 
     pub(crate) fn at(mut self, broker_names: &[impl ToString]) -> Self {
@@ -119,16 +75,6 @@ impl Findings {
             .extend(texts.into_iter().map(|text| Finding::new(check, text)));
     }
 
-    /// Adds a finding about `subjects`, if there is a `text`.
-    pub(crate) fn add_of(
-        &mut self,
-        check: &Check,
-        text: Option<String>,
-        subjects: impl IntoIterator<Item = Failing>,
-    ) {
-        (self.0).extend(text.map(|text| Finding::new(check, text).of(subjects)));
-    }
-
     pub(crate) fn of(&self, severity: Severity) -> impl Iterator<Item = &Finding> {
         self.0.iter().filter(move |it| it.severity == severity)
     }
@@ -136,16 +82,4 @@ impl Findings {
     pub(crate) fn texts(&self, severity: Severity) -> Vec<String> {
         self.of(severity).map(|it| it.text.clone()).collect()
     }
-}
-
-/// One line for each different remedy.
-pub(crate) fn remedies<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Vec<String> {
-    let mut lines = Vec::new();
-    for Finding { code, remedy, .. } in findings {
-        let line = format!("{code}: {remedy}");
-        if !lines.contains(&line) {
-            lines.push(line);
-        }
-    }
-    lines
 }

@@ -1,4 +1,4 @@
-//! The findings that count broker names or topics, and name the first few. A report has the whole lists.
+//! The findings that count topics, and name the first few. A report has the whole lists.
 
 use super::finding::Finding;
 use super::table::{self, Check};
@@ -6,7 +6,7 @@ use crate::diagnosis::phrases::{count, naming};
 
 pub(crate) struct List {
     pub(crate) check: &'static Check,
-    /// The key in the `lists` of a report. Empty if there is none.
+    /// The key in the `lists` of a report.
     pub(crate) key: &'static str,
     /// What follows the number of names.
     one: &'static str,
@@ -21,20 +21,15 @@ impl List {
     }
 }
 
-/// Defines a constant for each row.
+/// Defines a constant for each row, and the list of all.
 macro_rules! lists {
-    ($($name:ident: $check:ident, $key:literal, $one:literal, $many:literal;)+) => {$(
-        pub(crate) const $name: &List = &List { check: table::$check, key: $key, one: $one, many: $many };
-    )+};
+    ($($name:ident: $check:ident, $key:literal, $one:literal, $many:literal;)+) => {
+        $(pub(crate) const $name: &List = &List { check: table::$check, key: $key, one: $one, many: $many };)+
+        pub(crate) const ALL: &[&List] = &[$($name),+];
+    };
 }
 
 lists! {
-    LOST_NAMES: BROKER_MISSING, "lostBrokerNames",
-        "broker name has no broker left", "broker names have no broker left";
-    DRAINED_LOST_NAMES: DRAINED_BROKER_GONE, "",
-        "broker name has a drain, and no broker left", "broker names have a drain, and no broker left";
-    EMPTY_NAMES: GROUP_EMPTY, "emptyBrokerNames",
-        "broker name has no application topic, and so no traffic", "broker names have no application topic, and so no traffic";
     LOST_TOPICS: TOPIC_LOST, "lostTopics",
         "topic has lost its route", "topics have lost their routes";
     UNWRITABLE_TOPICS: TOPIC_UNWRITABLE, "unwritableTopics",

@@ -22,6 +22,12 @@ pub(crate) struct Check {
     pub(super) remedy: &'static str,
 }
 
+impl PartialEq for Check {
+    fn eq(&self, other: &Self) -> bool {
+        self.code == other.code
+    }
+}
+
 /// Defines a constant for each row, and a list for each section.
 macro_rules! checks {
     ($($(#[$doc:meta])* $list:ident { $($code:ident: $severity:ident, $link:literal, $condition:literal, $remedy:literal;)+ })+) => {$(

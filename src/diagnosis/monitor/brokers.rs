@@ -1,17 +1,19 @@
 //! Runs the checks of the broker names that have changed, and of the server, and records their incidents.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::mem::take;
 
 use crate::collect::CollectTree as _;
-use crate::diagnosis::checks::finding::{Failing, Finding, Findings};
 use crate::diagnosis::checks::table::{
-    self, BROKER_DRAINED, BROKER_MISSING, BROKER_STOPPED, MASTER_SILENT, NO_ELECTED_MASTER,
+    BROKER_DRAINED, BROKER_MISSING, BROKER_STOPPED, MASTER_SILENT, NO_ELECTED_MASTER,
 };
 use crate::diagnosis::incident::{Cause, Departure, Ending, FLAPPING, Incident, Kind};
 use crate::diagnosis::present::{Present, Scope};
 use crate::diagnosis::record::Record;
-use crate::diagnosis::rules::assessment::{Assessment, server_findings};
+use crate::diagnosis::rules::assessment::Assessment;
+use crate::diagnosis::rules::fact::{Fact, Subject};
+use crate::diagnosis::words;
 use crate::route::Name;
 use crate::route::command::{Event, RemovalReason};
 use crate::route::table::journal;
@@ -29,8 +31,17 @@ pub(super) struct Change {
 #[derive(Default)]
 pub(super) struct Names {
     changed: BTreeMap<Name, Change>,
-    /// The subjects of the checks that read the lists of other threads, with their codes. No note announces these.
-    listed: HashSet<(String, Failing)>,
+    /// The subjects of the checks that read the lists of other threads. No note announces these.
+    listed: HashSet<Listed>,
+}
+
+/// A broker name in a list, with all that its incident stores.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Listed {
+    code: &'static str,
+    name: Name,
+    addr: Option<Name>,
+    cause: Cow<'static, str>,
 }
 
 impl Change {
@@ -103,65 +114,69 @@ impl Names {
         record.follow_member(time, event);
     }
 
-    /// Marks the names that have entered or left a list. Returns the findings of the server.
+    /// Marks the names that have entered or left a list. Returns the incidents of the server.
     pub(super) fn follow_lists(
         &mut self,
         present: &mut Present,
         record: &Record,
         overlay_time: i64,
-    ) -> Findings {
+    ) -> Vec<Incident> {
         present.open.coverage = record.open.coverage;
-        let of_server = server_findings(present);
-        let of_lists = run_to_end(Assessment::within(present, Scope::Lists)).findings;
+        let facts = run_to_end(Assessment::within(present, Scope::Lists)).facts;
         let old = take(&mut self.listed);
-        for Finding { code, subjects, .. } in of_lists.0.iter().chain(&of_server.0) {
-            (self.listed).extend(subjects.iter().map(|it| (code.clone(), it.clone())));
-        }
-        for (code, subject) in Vec::from_iter(self.listed.symmetric_difference(&old).cloned()) {
-            let time = match [MASTER_SILENT.code, BROKER_DRAINED.code].contains(&&*code) {
+        self.listed.extend(facts.iter().filter_map(|fact| {
+            Some(Listed {
+                code: fact.check.code,
+                name: fact.broker_name()?.into(),
+                addr: fact.addr().cloned(),
+                cause: words::phrase(present, fact),
+            })
+        }));
+        for Listed { code, name, .. } in
+            Vec::from_iter(self.listed.symmetric_difference(&old).cloned())
+        {
+            let time = match [MASTER_SILENT.code, BROKER_DRAINED.code].contains(&code) {
                 true => overlay_time,
                 false => present.now.wall_ms,
             };
-            self.mark(&subject.broker_name, Change::at(time));
+            self.mark(&name, Change::at(time));
         }
-        of_server
+        let of_server = facts
+            .iter()
+            .filter(|it| matches!(it.subject, Subject::Server));
+        Vec::from_iter(of_server.map(|it| incident_of(present, it, present.now.wall_ms)))
     }
 
     pub(super) fn examine(
         &mut self,
         present: &mut Present,
-        of_server: &Findings,
+        of_server: &[Incident],
         record: &mut Record,
     ) {
         let now = present.now.wall_ms;
-        // A drain has incidents of its names, and none for the advice that follows it.
-        let mut own = Vec::new();
-        for finding in of_server.0.iter().filter(|it| it.subjects.is_empty()) {
-            if let Some(check) = table::find(&finding.code).filter(|_| !finding.is(BROKER_DRAINED))
-            {
-                let cause = Cause::Text(finding.text.clone().into());
-                own.push(Incident::new(check.code, cause, now));
-            }
-        }
-        reconcile(record, (Kind::Server, &Name::default()), &own, (now, false));
+        reconcile(
+            record,
+            (Kind::Server, &Name::default()),
+            of_server,
+            (now, false),
+        );
         let changed = take(&mut self.changed);
         if changed.is_empty() {
             return;
         }
         present.open = record.open.clone();
         let names: BTreeSet<_> = changed.keys().map(|name| &**name).collect_tree();
-        let findings = run_to_end(Assessment::within(present, Scope::Names(&names))).findings;
-        // While the clone lives, each change of the record would copy it.
-        present.open = Default::default();
         let mut failing = BTreeMap::<&Name, Vec<Incident>>::new();
-        for finding in findings.0.iter().chain(&of_server.0) {
-            for subject in &finding.subjects {
-                if let Some(change) = changed.get(&subject.broker_name) {
-                    let incidents = failing.entry(&subject.broker_name).or_default();
-                    incidents.extend(incident_of(finding, subject, change.since));
-                }
+        for fact in run_to_end(Assessment::within(present, Scope::Names(&names))).facts {
+            if let Some((name, change)) =
+                fact.broker_name().and_then(|it| changed.get_key_value(it))
+            {
+                let incident = incident_of(present, &fact, change.since);
+                failing.entry(name).or_default().push(incident);
             }
         }
+        // While the clone lives, each change of the record would copy it.
+        present.open = Default::default();
         for (name, change) in &changed {
             let (subject, group) = ((Kind::BrokerName, name), present.snapshot.group_named(name));
             // Only a master brings topics back.
@@ -176,17 +191,13 @@ impl Names {
     }
 }
 
-fn incident_of(finding: &Finding, subject: &Failing, since: i64) -> Option<Incident> {
-    let check = table::find(&finding.code)?;
-    let why = match &subject.why {
-        why if !why.is_empty() => why.clone(),
-        _ if finding.subjects.len() == 1 => finding.text.clone().into(),
-        _ => check.condition.into(),
-    };
-    Some(Incident {
-        addr: subject.addr.clone(),
-        ..Incident::new(check.code, Cause::Text(why), subject.since.unwrap_or(since))
-    })
+/// The incident begins at `time`, unless the fact knows its beginning.
+fn incident_of(present: &Present, fact: &Fact<'_>, time: i64) -> Incident {
+    let cause = Cause::Text(words::phrase(present, fact));
+    Incident {
+        addr: fact.addr().cloned(),
+        ..Incident::new(fact.check.code, cause, fact.began.unwrap_or(time))
+    }
 }
 
 /// Whether `open` already stands for what a check has `found`.

@@ -1,5 +1,7 @@
 //! The formats of `missing-PORT`.
 
+use std::sync::Arc;
+
 use super::server::Server;
 use crate::diagnosis::incident::{Blockage, Cause, Departure, Fate, Kind};
 use crate::diagnosis::monitor::Monitor;
@@ -193,7 +195,11 @@ fn file_of_0_13_0_opens_whole() {
 /// If this fails, the stored incidents have another format.
 #[test]
 fn formats_2_and_3_keep_their_bytes() {
-    let present = decode(&with_record().file).unwrap();
+    let mut present = decode(&with_record().file).unwrap();
+    // The files have an earlier wording of this cause.
+    let text = "1 broker name has no application topic, and so no traffic: b1.";
+    let empty = present.subjects[Kind::BrokerName as usize].get_mut("b1");
+    Arc::make_mut(&mut empty.unwrap().incidents)[0].cause = Cause::Text(text.into());
     assert_eq!((present.closed.len(), present.left_topics.len()), (2, 1));
     assert!(present.subjects[Kind::Topic as usize].contains_key("lost"));
     assert_eq!(present, released!("incidents"));

@@ -30,7 +30,7 @@ fn in_log(server: &Server, message: &str) -> (BTreeSet<String>, usize) {
 
 fn problems(server: &mut Server) -> String {
     let present = server.round();
-    let findings = run_to_end(Assessment::of(&present)).findings.0;
+    let findings = run_to_end(Assessment::of(&present)).findings().0;
     Vec::from_iter(findings.into_iter().map(|it| it.text)).join(" ")
 }
 

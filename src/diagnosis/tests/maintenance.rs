@@ -29,7 +29,7 @@ fn stop_master(server: &mut Server) {
 fn assert_fails(server: &mut Server, expected: &[&str]) {
     server.assert_record_equals_status();
     let present = server.round();
-    let findings = run_to_end(Assessment::of(&present)).findings.0;
+    let findings = run_to_end(Assessment::of(&present)).findings().0;
     let mut codes = Vec::from_iter(findings.iter().map(|it| &*it.code));
     codes.sort_unstable();
     assert_eq!(codes, expected);

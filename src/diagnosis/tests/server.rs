@@ -307,14 +307,10 @@ impl Server {
         let present = self.round();
         let assessment = run_to_end(Assessment::of(&present));
         let mut found = BTreeSet::new();
-        for finding in &assessment.findings.0 {
-            let subjects = finding.subjects.iter();
-            found.extend(subjects.map(|it| (&*finding.code, &*it.broker_name, it.addr.as_deref())));
-        }
-        for (list, names) in &assessment.lists {
-            if list.key.to_lowercase().contains("topics") {
-                found.extend(names.iter().map(|name| (list.check.code, *name, None)));
-            }
+        for fact in &assessment.facts {
+            let (code, addr) = (fact.check.code, fact.addr().map(|it| &**it));
+            found.extend(fact.broker_name().map(|name| (code, name, addr)));
+            found.extend(fact.topics().iter().map(|topic| (code, *topic, None)));
         }
         let mut recorded = BTreeSet::new();
         for subject in [Kind::BrokerName, Kind::Topic]

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::controller::GroupReport;
 use crate::diagnosis::controller::report::Report;
-use crate::diagnosis::controller::{GroupHealth, KEPT_MASTER, unknown_names};
+use crate::diagnosis::controller::words::KEPT_MASTER;
+use crate::diagnosis::controller::{GroupHealth, unknown_names};
 use crate::diagnosis::phrases::count;
 use crate::diagnosis::present::Present;
 

@@ -12,12 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::checks::finding::{Finding, Findings};
+use super::checks::finding::Findings;
 use super::checks::table::{self as check, Check};
 use super::history::Row;
 use super::present::{Present, Scope};
 use super::record::open::AbsentTopic;
 use super::rules::assessment::Assessment;
+use super::rules::brokers::rejected;
+use super::rules::fact::Cause;
+use super::words::statements;
 use super::writable::choice::{Obstacle, Target};
 use crate::collect::CollectTree as _;
 use crate::session::client_stats::Report;
@@ -190,10 +193,17 @@ impl<'a> Explanation<'a> {
                 || holders.contains(name)
                 || self.verdict == Verdict::NeverSeen
         };
-        let rejected = present.rejected.findings(may_have_topic);
+        let rejected = rejected(present, may_have_topic);
+        let rejected = statements(present, &rejected);
         let checks = self.checks.0.iter();
         let unseen = checks.filter(|it| UNSEEN.iter().any(|check| it.is(check)));
-        causes.extend(rejected.iter().chain(unseen).map(|it| it.text.clone()));
+        causes.extend(
+            rejected
+                .iter()
+                .map(|it| &it.finding)
+                .chain(unseen)
+                .map(|it| it.text.clone()),
+        );
         causes
     }
 }
@@ -211,7 +221,7 @@ pub(crate) async fn explain<'a>(
         .collect_tree();
     let assessment = Assessment::within(present, Scope::Topic(topic, &holders)).await;
     let mut explanation = if let Some(id) = snapshot.topic_id(topic) {
-        routed::explain(&assessment.doubtful_masters, present, query, id, &sources)
+        routed::explain(&assessment.doubtful_masters(), present, query, id, &sources)
     } else if let Some(vanished) = vanished {
         absent::vanished(present, vanished, sources.hides_senders)
     } else if let Some(forgotten) = absent::forgotten(topic, &sources.incidents) {
@@ -219,9 +229,8 @@ pub(crate) async fn explain<'a>(
     } else {
         absent::never_seen(present, topic).await
     };
-    explanation.checks = assessment.findings;
-    let is_conflict = |it: &Finding| it.is(check::BROKER_CONFLICT) || it.is(check::MASTER_DEPOSED);
-    if explanation.checks.0.iter().any(is_conflict) {
+    explanation.checks = assessment.findings();
+    if (assessment.facts.iter()).any(|it| matches!(it.cause, Cause::Conflict(_))) {
         explanation.summary += " A conflict between brokers can strand its messages.";
     }
     let mut reasons = explanation.unseen_causes(present, &holders);

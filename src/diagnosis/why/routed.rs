@@ -9,7 +9,6 @@ use crate::diagnosis::phrases::{count, few, naming};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::writable::choice::{Choice, Obstacle, Route, Rule};
 use crate::diagnosis::writable::{old_client_warnings, route_body};
-use crate::route::Name;
 use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
@@ -18,7 +17,7 @@ use crate::session::client_stats::{OldClients, Report};
 use crate::wire::answers::RouteData;
 
 pub(super) fn explain<'a>(
-    doubtful_masters: &BTreeSet<&Name>,
+    doubtful_masters: &[&str],
     present: &'a Present,
     query: &'a Query,
     id: u32,
@@ -54,13 +53,14 @@ pub(super) fn explain<'a>(
     let mut rows: Vec<_> = snapshot.resolved(snapshot.entries(id)).map(row).collect();
     let lacks_topic = |name: &&str| choice.at(name).obstacle == Some(Obstacle::MissingTopic);
     let creators = Vec::from_iter(auto_creators(snapshot).filter(lacks_topic));
-    let (verdict, mut summary) =
-        route_verdict(topic, zone, &route, &choice, &rows, !creators.is_empty());
+    let (verdict, mut summary) = route_verdict(topic, zone, &choice, &rows, !creators.is_empty());
     let doubtful = doubtful_masters.iter().map(|name| choice.at(name));
     if let at_risk @ 1.. = doubtful.map(|target| target.writable).sum::<u64>() {
         let queues = count(at_risk as usize, "writable queue", "writable queues");
-        let start = summary.trim_end_matches('.');
-        summary = format!("{start}. But sends to {queues} may fail.");
+        summary += &format!(" But sends to {queues} may fail.");
+    }
+    if rows.iter().any(Queues::is_shown) {
+        summary += &source(&route, choice.rule);
     }
     let elsewhere = rows.iter().filter(|row| row.is_in_other_zone());
     let elsewhere: BTreeSet<_> = elsewhere.map(|row| row.broker_name).collect_tree();
@@ -113,7 +113,6 @@ impl Queues<'_> {
 fn route_verdict(
     topic: &str,
     zone: Option<&str>,
-    route: &Route<'_>,
     choice: &Choice<'_>,
     rows: &[Queues<'_>],
     may_be_created: bool,
@@ -128,11 +127,7 @@ fn route_verdict(
         (Verdict::HiddenByDrain, summary)
     } else {
         let (verdict, queues) = queue_verdict(choice, may_be_created);
-        let source = source(route, choice.rule);
-        (
-            verdict,
-            format!("{topic} has a route{place}, {queues}.{source}"),
-        )
+        (verdict, format!("{topic} has a route{place}, {queues}."))
     }
 }
 

@@ -11,7 +11,7 @@ use super::replica::{ELECTING, Replica, State, Status, Voting};
 use crate::collect::CollectTree as _;
 use crate::controller::{GroupReport, Trouble, Wait};
 use crate::diagnosis::controller::report::{Detour, NodeReport, PeerReport, Report};
-use crate::diagnosis::controller::{store_problem, unheard_problem};
+use crate::diagnosis::controller::words::{store_problem, unheard_problem};
 use crate::diagnosis::phrases::few;
 use crate::server::tls::controller_isolation;
 
@@ -43,13 +43,13 @@ pub(super) async fn publish(node: &Node) {
         let status = node.status();
         let groups = groups(node, &status);
         let report = describe(node, status, &groups);
-        if of_store.confirm(store_problem(&groups))
+        if of_store.confirm(store_problem(&report, &groups))
             && let Some(problem) = &of_store.logged
         {
             tracing::error!("{problem}");
         }
         let unheard = unheard_problem(&report).filter(|_| report.is_leader);
-        if of_network.confirm(unheard.map(|finding| finding.text)) {
+        if of_network.confirm(unheard) {
             if let Some(problem) = &of_network.logged {
                 tracing::warn!("{problem}");
             } else if report.is_leader {

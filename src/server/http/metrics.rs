@@ -14,11 +14,11 @@ use prometheus::proto::{
 use prometheus::{Encoder, TextEncoder};
 
 use crate::collect::CollectTree as _;
-use crate::diagnosis::checks::finding::Findings;
-use crate::diagnosis::checks::table::{OF_SERVERS, TOPIC_LOST, TOPIC_UNWRITABLE};
+use crate::diagnosis::checks::table::{self as check, OF_SERVERS};
 use crate::diagnosis::conflicts;
 use crate::diagnosis::present::Present;
 use crate::diagnosis::rules::assessment::Assessment;
+use crate::diagnosis::rules::fact::{Cause, Fact};
 use crate::load::budgets::BudgetUse;
 use crate::load::overload::Resource;
 use crate::route::command::RemovalReason;
@@ -55,7 +55,7 @@ pub(super) async fn text(shared: SharedRef, present: Present) -> Vec<u8> {
         page.queues(&shared);
         page.readiness(&shared);
     }
-    page.checks(&assessment.findings);
+    page.checks(&assessment);
     page.controller(&shared);
     page.protection(&shared, &present);
     page.process();
@@ -134,9 +134,9 @@ impl Page {
         self.counter_by(&families::CONNECTIONS_CLOSED_TOTAL, counters.closed.all());
     }
 
-    fn checks(&mut self, findings: &Findings) {
+    fn checks(&mut self, assessment: &Assessment<'_>) {
         let samples = OF_SERVERS.iter().map(|check| {
-            let has_failed = findings.0.iter().any(|it| it.code == check.code);
+            let has_failed = assessment.failing(check).next().is_some();
             ([check.code, check.severity.into()], f64::from(has_failed))
         });
         self.numbers(&families::HEALTH_CHECK, samples);
@@ -193,24 +193,28 @@ impl Page {
         sizes: &BTreeMap<&str, ClusterSize>,
     ) {
         let mut masterless: BTreeMap<_, _> = sizes.keys().map(|it| (*it, 0.0)).collect_tree();
-        for group in &assessment.masterless {
-            *masterless.entry(&*group.cluster).or_default() += 1.0;
+        for fact in &assessment.facts {
+            if let Cause::OnlySlaves { cluster } = fact.cause {
+                *masterless.entry(cluster).or_default() += 1.0;
+            }
         }
         self.gauge_by(&families::BROKER_GROUPS_WITHOUT_MASTER, masterless);
-        let (missing, mut absent) = (&assessment.missing_brokers, BTreeMap::<&str, f64>::new());
-        let stopped = assessment.stopped_brokers.iter();
+        let mut absent = BTreeMap::<&str, f64>::new();
+        let stopped = assessment.absent(check::BROKER_STOPPED);
         let undrained = stopped.filter(|it| present.snapshot.kv.drain_of(&it.name).is_none());
-        for broker in missing.iter().chain(undrained) {
+        for broker in assessment.absent(check::BROKER_MISSING).chain(undrained) {
             *absent.entry(&broker.cluster).or_default() += 1.0;
         }
         self.gauge_by(&families::ABSENT_BROKERS, absent);
+        let brokers = |check| assessment.failing(check).filter_map(Fact::addr).count();
+        let topics = |check| assessment.topics(check).len();
         for (family, count) in [
-            (&families::MISSING_BROKERS, missing.len()),
-            (&families::LATE_BROKERS, assessment.late_brokers.len()),
-            (&families::LOST_TOPICS, assessment.count(TOPIC_LOST)),
+            (&families::MISSING_BROKERS, brokers(check::BROKER_MISSING)),
+            (&families::LATE_BROKERS, brokers(check::BROKER_LATE)),
+            (&families::LOST_TOPICS, topics(check::TOPIC_LOST)),
             (
                 &families::UNWRITABLE_TOPICS,
-                assessment.count(TOPIC_UNWRITABLE),
+                topics(check::TOPIC_UNWRITABLE),
             ),
         ] {
             self.single(family, count as f64);

@@ -16,15 +16,15 @@ use super::evict::evictable;
 use super::history::{History, lock};
 use super::status;
 use crate::collect::CollectTree as _;
-use crate::diagnosis::checks::table::RELOAD_REFUSED;
+use crate::diagnosis::checks::{lists, table as check};
 use crate::diagnosis::controller::GroupHealth;
 use crate::diagnosis::incident::Kind;
 use crate::diagnosis::present::Present;
 use crate::diagnosis::record::brokers::AbsentBroker;
 use crate::diagnosis::report::{ReportQuery, ReportResponse, ServerStatus, StatusReport};
 use crate::diagnosis::rules::assessment::Assessment;
-use crate::diagnosis::{history, phrases, why};
-use crate::route::read::inventory::Shortfall;
+use crate::diagnosis::rules::fact::{Cause, Fact};
+use crate::diagnosis::{history, phrases, why, words};
 use crate::route::read::overview::Broker;
 use crate::server::health::readiness;
 use crate::server::health::recorder::Recorder;
@@ -124,25 +124,25 @@ impl Reporter {
         let (shared, present, pace) = (&*self.shared, self.recorder.present(), Pace::default());
         let history = lock(&self.history).report(Vec::new());
         let mut assessment = Assessment::of(&present).await;
-        let (findings, snapshot) = (&mut assessment.findings, &present.snapshot);
+        let snapshot = &present.snapshot;
         let controller = present
             .facts
             .controller
             .as_ref()
             .map(|(summary, _)| summary);
-        if let Some(controller) = controller {
-            // The command derives these from the summaries of all controllers.
-            let derived = controller.checks.0.clone();
-            findings.0.retain(|it| !derived.contains(it));
-        }
+        // The command derives these from the summaries of all controllers.
+        assessment.facts.retain(|it| !it.is_of_controller());
         // The reason may quote the accounts file.
-        if self.is_public()
-            && let Some(finding) = findings
-                .0
-                .iter_mut()
-                .find(|it| it.code == RELOAD_REFUSED.code)
+        for fact in assessment
+            .facts
+            .iter_mut()
+            .filter(|it| it.check == check::RELOAD_REFUSED)
         {
-            finding.text = "The last reload was refused. The server's log says why.".to_owned();
+            if let Cause::Reported { text, .. } = &mut fact.cause
+                && self.is_public()
+            {
+                *text = "The last reload was refused. The server's log says why.".into();
+            }
         }
         let page = status::status(shared, &present, &assessment, peers_at_risk, history).await;
         let page = serde_json::to_value(page)?;
@@ -201,33 +201,45 @@ fn add_lists(
     let groups = controller.iter().flat_map(|report| &report.groups);
     let unhealthy = groups.filter(|group| GroupHealth::of(group) < GroupHealth::NoSlave);
     // A replaced master has the id of its successor in the record.
-    let missing = assessment.missing_brokers.iter().map(|it| AbsentBroker {
-        id: present.id_of(it),
-        ..(*it).clone()
-    });
-    let lacking = assessment.shortfalls.iter().map(
-        |Shortfall {
-             broker,
-             count,
-             topics,
-         }| {
-            let (name, addr) = (&broker.group.name, &broker.member.addr);
-            fmt::from_fn(move |f| write!(f, "{name} ({addr}): {}", phrases::list(topics, *count)))
-        },
-    );
+    let missing = assessment
+        .absent(check::BROKER_MISSING)
+        .map(|it| AbsentBroker {
+            id: present.id_of(it),
+            ..it.clone()
+        });
+    let lacking = assessment
+        .facts
+        .iter()
+        .filter_map(Fact::shortfall)
+        .map(|it| {
+            let (name, addr) = (&it.broker.group.name, &it.broker.member.addr);
+            fmt::from_fn(move |f| {
+                write!(
+                    f,
+                    "{name} ({addr}): {}",
+                    phrases::list(&it.topics, it.count)
+                )
+            })
+        });
+    let names = |check| strings(assessment.broker_names(check));
+    let labels = |check| strings(words::labels(assessment.failing(check)));
     let conflicting = present
         .conflicts
         .iter()
         .flat_map(|conflict| &conflict.claims)
         .map(|claim| format!("{} ({})", claim.broker_name, claim.addr));
-    let mut masterless = Vec::from_iter(assessment.masterless.iter().map(|it| &it.name));
-    masterless.sort_unstable();
     let mut lists = vec![
         ("missingBrokers", strings(missing)),
-        ("stoppedBrokers", strings(&assessment.stopped_brokers)),
+        (
+            "stoppedBrokers",
+            strings(assessment.absent(check::BROKER_STOPPED)),
+        ),
         ("brokersLackingTopics", strings(lacking)),
-        ("rejectedBrokers", strings(present.rejected.names())),
-        ("withoutMaster", strings(masterless)),
+        (
+            "rejectedBrokers",
+            strings(present.rejected.iter().map(|it| it.0)),
+        ),
+        ("withoutMaster", names(check::NO_MASTER)),
         (
             "withoutFailover",
             strings(unhealthy.map(|group| &group.name)),
@@ -237,13 +249,14 @@ fn add_lists(
             "suspectMasters",
             strings(findings.spared.iter().chain(&findings.cut_off)),
         ),
-        ("lateBrokers", strings(&assessment.late_brokers)),
-        ("overdueMasters", strings(&assessment.overdue_masters)),
-        ("outdatedMasters", strings(&assessment.outdated_masters)),
+        ("lateBrokers", labels(check::BROKER_LATE)),
+        ("overdueMasters", names(check::MASTER_OVERDUE)),
+        ("outdatedMasters", labels(check::MASTER_OUTDATED)),
         ("conflictingBrokers", strings(conflicting)),
+        ("lostBrokerNames", strings(assessment.lost_names())),
+        ("emptyBrokerNames", names(check::GROUP_EMPTY)),
     ];
-    let listed = assessment.lists.iter().filter(|it| !it.0.key.is_empty());
-    lists.extend(listed.map(|(list, names)| (list.key, strings(names))));
+    lists.extend((lists::ALL.iter()).map(|it| (it.key, strings(assessment.topics(it.check)))));
     // The list with the fewest bytes grows next, so a long one displaces no short one.
     let mut growing = BinaryHeap::from_iter((0..lists.len()).map(|index| Reverse((0, index))));
     let (mut shown, mut free_bytes) = (vec![Vec::new(); lists.len()], free_bytes);

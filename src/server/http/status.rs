@@ -26,12 +26,12 @@ pub(super) struct Status<'a> {
     io: BTreeSet<&'static str>,
     address: String,
     uptime_seconds: u64,
-    checks: &'a Findings,
+    checks: Findings,
     /// The texts of `checks`, by severity.
     problems: Vec<String>,
     notices: Vec<String>,
     /// For a problem or notice that has one: the part of the status page that lists what it concerns.
-    links: BTreeMap<&'a str, String>,
+    links: BTreeMap<String, String>,
     /// Missing brokers, newest first.
     lost: Vec<AbsentRow<'a>>,
     lost_broker_names: usize,
@@ -66,7 +66,9 @@ pub(super) async fn status<'a>(
     report: Report,
 ) -> Status<'a> {
     let snapshot = &present.snapshot;
-    let findings = &assessment.findings;
+    let statements = assessment.statements();
+    let links = subjects::links(&statements);
+    let findings = Findings(statements.into_iter().map(|it| it.finding).collect());
     let controller = present
         .facts
         .controller
@@ -89,18 +91,17 @@ pub(super) async fn status<'a>(
             .collect_tree(),
         address,
         uptime_seconds: shared.clock.up_ms() / 1000,
-        checks: findings,
         problems: findings.texts(Severity::Problem),
         notices: findings.texts(Severity::Notice),
-        links: subjects::links(assessment),
+        checks: findings,
+        links,
         lost: assessment
-            .missing_brokers
-            .iter()
+            .absent(BROKER_MISSING)
             .map(|broker| brokers::absent_row(present, broker))
             .collect(),
-        lost_broker_names: assessment.count(BROKER_MISSING),
-        lost_topics: assessment.count(TOPIC_LOST),
-        unwritable_topics: assessment.count(TOPIC_UNWRITABLE),
+        lost_broker_names: assessment.lost_names().len(),
+        lost_topics: assessment.topics(TOPIC_LOST).len(),
+        unwritable_topics: assessment.topics(TOPIC_UNWRITABLE).len(),
         saving_problem: shared.saving.problem(shared.clock.mono_ms()),
         unconfirmed_brokers: snapshot.unconfirmed_brokers,
         rejected_brokers: present.rejected.count(),

@@ -7,10 +7,12 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::json::Pieces;
 use crate::collect::CollectTree as _;
-use crate::diagnosis::checks::finding::{Failing, Finding};
-use crate::diagnosis::checks::table::{self, BROKER_MISSING, Check, Severity, TOPIC_LOST};
+use crate::diagnosis::checks::finding::Finding;
+use crate::diagnosis::checks::table::{self, Check, Severity, TOPIC_LOST};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::rules::assessment::Assessment;
+use crate::diagnosis::rules::fact::{Fact, Subject};
+use crate::diagnosis::words::statement::Statement;
 use crate::route::Name;
 use crate::route::read::inventory::Shortfall;
 use crate::route::snapshot::{Snapshot, WALK_UNITS};
@@ -19,12 +21,6 @@ use crate::route::topics::set::TopicSet;
 use crate::wire::model::MASTER_ID;
 use crate::wire::pace::Pace;
 
-/// The checks whose findings name the topics that a broker lacks.
-const OF_SHORTFALLS: [&Check; 3] = [
-    table::MASTER_LACKS_TOPICS,
-    table::SLAVE_LACKS_TOPICS,
-    table::REPLICA_LACKS_TOPICS,
-];
 /// The key of the finding about broker names without any broker.
 const GONE: &str = "gone";
 
@@ -55,15 +51,6 @@ struct Entry {
 #[derive(Default)]
 pub(super) struct Marks<'a>(Vec<&'a Entry>);
 
-/// A finding lists its brokers itself, but leaves longer lists to the [`Assessment`].
-enum About<'a> {
-    Brokers(&'a [Failing]),
-    /// Broker names without any broker.
-    Gone(&'a [&'a str]),
-    Topics(&'a [&'a str]),
-    Nothing,
-}
-
 impl TryFrom<String> for Selector {
     type Error = String;
 
@@ -81,58 +68,42 @@ impl TryFrom<String> for Selector {
 }
 
 impl Selector {
-    fn names(&self, finding: &Finding, about: &About<'_>) -> bool {
-        let has_key = |key: &str| match about {
-            About::Brokers(brokers) => brokers.iter().any(|it| key_of(it) == key),
-            About::Gone(_) => key == GONE,
-            About::Topics(_) | About::Nothing => false,
+    fn names(&self, statement: &Statement<'_>) -> bool {
+        let has_key = |key: &str| match statement.is_about_gone_names {
+            true => key == GONE,
+            false => statement.facts.iter().any(|it| key_of(it) == Some(key)),
         };
-        finding.code == self.code && self.key.as_deref().is_some_and(has_key)
+        statement.finding.code == self.code && self.key.as_deref().is_some_and(has_key)
     }
 }
 
-fn key_of(broker: &Failing) -> &str {
-    broker.addr.as_ref().unwrap_or(&broker.broker_name)
-}
-
-impl<'a> About<'a> {
-    fn of(finding: &'a Finding, assessment: &'a Assessment<'_>) -> Self {
-        if !finding.subjects.is_empty() {
-            return Self::Brokers(&finding.subjects);
-        }
-        let mut lists = assessment.lists.iter();
-        match lists.find(|(list, names)| finding.is(list.check) && !names.is_empty()) {
-            Some((_, names)) if finding.is(BROKER_MISSING) => Self::Gone(names),
-            Some((_, names)) => Self::Topics(names),
-            None => Self::Nothing,
-        }
-    }
+fn key_of<'a>(fact: &Fact<'a>) -> Option<&'a str> {
+    fact.addr().map(|addr| &**addr).or(fact.broker_name())
 }
 
 /// For the text of each finding, the part of the status page that lists its subjects.
-pub(super) fn links<'a>(assessment: &'a Assessment<'_>) -> BTreeMap<&'a str, String> {
-    let findings = &assessment.findings.0;
+pub(super) fn links(statements: &[Statement<'_>]) -> BTreeMap<String, String> {
+    let first_key = |it: &Statement<'_>| key_of(it.facts.first()?).map(percent_encoded);
     let mut counts = HashMap::<&str, usize>::new();
-    for finding in findings.iter().filter(|it| !it.subjects.is_empty()) {
-        *counts.entry(&finding.code).or_default() += 1;
+    for it in (statements.iter()).filter(|it| !it.is_about_gone_names && first_key(it).is_some()) {
+        *counts.entry(&it.finding.code).or_default() += 1;
     }
-    let link = |finding: &'a Finding| {
-        let code = &*finding.code;
-        let own = table::find(code).map(|check| check.link);
-        let own = own.filter(|it| !it.is_empty()).unwrap_or("#brokers");
-        let list = own.split_once('/').map_or(own, |(list, _)| list);
-        let link = match About::of(finding, assessment) {
-            About::Brokers([first, ..]) if counts[code] > 1 => {
-                format!("{list}/{code}:{}", percent_encoded(key_of(first)))
-            }
-            About::Brokers(_) => format!("{list}/{code}"),
-            About::Gone(_) => format!("{list}/{code}:{GONE}"),
-            About::Topics(_) => format!("#topics/{code}"),
-            About::Nothing => (own != "#brokers").then_some(own)?.to_owned(),
+    let link = |statement: &Statement<'_>| {
+        let code = &*statement.finding.code;
+        let own = Some(table::find(code)?.link).filter(|it| !it.is_empty());
+        let list = own.and_then(|it| it.split('/').next());
+        let list = list.unwrap_or("#brokers");
+        let has_topics = statement.facts.iter().any(|it| !it.topics().is_empty());
+        let link = match first_key(statement) {
+            _ if statement.is_about_gone_names => format!("{list}/{code}:{GONE}"),
+            Some(key) if counts[code] > 1 => format!("{list}/{code}:{key}"),
+            Some(_) => format!("{list}/{code}"),
+            None if has_topics => format!("#topics/{code}"),
+            None => own?.to_owned(),
         };
-        Some((&*finding.text, link))
+        Some((statement.finding.text.clone(), link))
     };
-    findings.iter().filter_map(link).collect_tree()
+    statements.iter().filter_map(link).collect_tree()
 }
 
 fn percent_encoded(text: &str) -> String {
@@ -146,22 +117,15 @@ fn percent_encoded(text: &str) -> String {
 impl Subjects {
     pub(super) async fn of_brokers(present: &Present, selector: Option<&Selector>) -> Self {
         let assessment = Assessment::of(present).await;
-        let mut subjects = Self::new(&assessment, selector);
-        for (index, finding) in assessment.findings.0.iter().enumerate() {
-            match About::of(finding, &assessment) {
-                About::Brokers(brokers) => {
-                    for broker in brokers {
-                        let addrs = addrs_of(broker, &finding.code, &present.snapshot);
-                        subjects.add_brokers(index, &broker.broker_name, addrs);
-                    }
+        let statements = assessment.statements();
+        let mut subjects = Self::new(&statements, selector);
+        for (index, statement) in statements.iter().enumerate() {
+            for fact in &statement.facts {
+                if let Some(name) = fact.broker_name() {
+                    let addrs = addrs_of(fact, &present.snapshot).into_iter();
+                    let known = subjects.brokers.entry(name.into()).or_default();
+                    known.extend(addrs.map(|addr| (index, addr)));
                 }
-                About::Gone(names) => {
-                    let missing = assessment.missing_brokers.iter();
-                    for broker in missing.filter(|it| names.binary_search(&&*it.name).is_ok()) {
-                        subjects.add_brokers(index, &broker.name, vec![Some(broker.addr.clone())]);
-                    }
-                }
-                About::Topics(_) | About::Nothing => {}
             }
         }
         subjects
@@ -169,26 +133,15 @@ impl Subjects {
 
     pub(super) async fn of_topics(present: &Present, selector: Option<&Selector>) -> Self {
         let (assessment, pace) = (Assessment::of(present).await, Pace::default());
-        let snapshot = &*present.snapshot;
-        let mut subjects = Self::new(&assessment, selector);
-        let shortfalls = assessment.shortfalls.iter().map(|it| {
-            let key = (&it.broker.group.name, Some(&it.broker.member.addr));
-            (key, it)
-        });
-        let shortfalls: HashMap<_, _> = shortfalls.collect();
-        for (index, finding) in assessment.findings.0.iter().enumerate() {
+        let (snapshot, statements) = (&*present.snapshot, assessment.statements());
+        let mut subjects = Self::new(&statements, selector);
+        for (index, statement) in statements.iter().enumerate() {
             let mut topics = TopicSet::default();
-            match About::of(finding, &assessment) {
-                About::Topics(names) => add_named(&mut topics, names, snapshot, &pace).await,
-                About::Brokers(brokers)
-                    if OF_SHORTFALLS.iter().any(|it| it.code == finding.code) =>
-                {
-                    let keys = brokers.iter().map(|it| (&it.broker_name, it.addr.as_ref()));
-                    for shortfall in keys.filter_map(|key| shortfalls.get(&key)) {
-                        add_lacking(&mut topics, shortfall, snapshot, &pace).await;
-                    }
+            for fact in &statement.facts {
+                add_named(&mut topics, fact.topics(), snapshot, &pace).await;
+                if let Some(shortfall) = fact.shortfall() {
+                    add_lacking(&mut topics, shortfall, snapshot, &pace).await;
                 }
-                _ => {}
             }
             if !topics.is_empty() {
                 subjects.topics.push((index, topics));
@@ -197,25 +150,18 @@ impl Subjects {
         subjects
     }
 
-    fn new(assessment: &Assessment<'_>, selector: Option<&Selector>) -> Self {
-        let findings = &assessment.findings.0;
-        let is_named = |finding: &Finding| {
-            selector.is_some_and(|it| it.names(finding, &About::of(finding, assessment)))
-        };
-        let whole_check = selector.filter(|_| !findings.iter().any(is_named));
-        let entry = |finding: &Finding| Entry {
-            finding: finding.clone(),
-            is_selected: is_named(finding) || whole_check.is_some_and(|it| it.code == finding.code),
+    fn new(statements: &[Statement<'_>], selector: Option<&Selector>) -> Self {
+        let is_named = |statement: &Statement<'_>| selector.is_some_and(|it| it.names(statement));
+        let whole_check = selector.filter(|_| !statements.iter().any(is_named));
+        let entry = |statement: &Statement<'_>| Entry {
+            finding: statement.finding.clone(),
+            is_selected: is_named(statement)
+                || whole_check.is_some_and(|it| it.code == statement.finding.code),
         };
         Self {
-            entries: findings.iter().map(entry).collect(),
+            entries: statements.iter().map(entry).collect(),
             ..Self::default()
         }
-    }
-
-    fn add_brokers(&mut self, index: usize, name: &Name, addrs: Vec<Option<Name>>) {
-        let known = self.brokers.entry(name.clone()).or_default();
-        known.extend(addrs.into_iter().map(|addr| (index, addr)));
     }
 
     /// Without `addr`, those of all brokers of the name.
@@ -253,13 +199,13 @@ impl Subjects {
     }
 }
 
-/// A finding about a broker name marks its live brokers, or only its master if the check is one of masters.
-fn addrs_of(broker: &Failing, code: &str, snapshot: &Snapshot) -> Vec<Option<Name>> {
-    let group = snapshot.group_named(&broker.broker_name);
-    let Some(group) = group.filter(|_| broker.addr.is_none()) else {
-        return vec![broker.addr.clone()];
+/// A fact about a broker name marks its live brokers. `None` stands for the whole name.
+fn addrs_of(fact: &Fact<'_>, snapshot: &Snapshot) -> Vec<Option<Name>> {
+    let group = fact.broker_name().and_then(|it| snapshot.group_named(it));
+    let Some(group) = group.filter(|_| fact.addr().is_none()) else {
+        return vec![fact.addr().cloned()];
     };
-    let wants_master = code.starts_with("MASTER_") && group.has_master();
+    let wants_master = matches!(fact.subject, Subject::Master(_)) && group.has_master();
     let members = group.members.iter();
     let members = members.filter(|it| !wants_master || it.id == MASTER_ID);
     members.map(|it| Some(it.addr.clone())).collect()

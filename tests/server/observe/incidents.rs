@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::cluster::{
-    address, deletion, master, registration, send, unregistration,
-    wait_for_missing,
+    address, deletion, master, registration, send, unregistration, wait_for_missing,
 };
 use super::site::{Site, column};
 use testkit::harness::{Home, Server, TEST_TIMEOUT, measured, wait_until};

@@ -2,9 +2,7 @@
 
 use std::fs;
 
-use super::cluster::{
-    deletion, master, problems, registration, send, wait_for_missing,
-};
+use super::cluster::{deletion, master, problems, registration, send, wait_for_missing};
 use super::site::{Site, column, without_lag};
 use crate::recovery::ready_site;
 use testkit::harness::{Home, Server, TEST_TIMEOUT, wait_until};

@@ -89,7 +89,10 @@ fn drain_does_not_advise_creating_a_system_topic() {
     let ended = scene.run("drain tracer");
     assert_output(&ended, 1, &["autoCreateTopicEnable=true"]);
     let text = format!("{}{}", ended.stdout, ended.stderr);
-    assert!(!text.contains("Create ") && !text.contains("updateTopic"), "{text}");
+    assert!(
+        !text.contains("Create ") && !text.contains("updateTopic"),
+        "{text}"
+    );
 }
 
 #[test]

@@ -298,7 +298,7 @@ impl Scene {
     pub(super) fn status(&mut self, codes: &[&str]) {
         self.server.assert_record_equals_status();
         let present = self.server.round();
-        let findings = json!(run_to_end(Assessment::of(&present)).findings);
+        let findings = json!(run_to_end(Assessment::of(&present)).findings());
         self.heading("status");
         items(&findings).for_each(|it| self.write_finding(it));
         let found = Vec::from_iter(items(&findings).map(|it| &it["code"]));
