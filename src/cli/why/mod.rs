@@ -23,6 +23,7 @@ use crate::diagnosis::checks::finding::{Finding, Findings};
 use crate::diagnosis::checks::table::{self as check, Check, Severity};
 use crate::diagnosis::phrases::shell_word;
 use crate::diagnosis::report::ReportQuery;
+use crate::diagnosis::why::sentence::{Dates, Sentence};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Client;
 use crate::server::remote::{kv, report};
@@ -60,6 +61,9 @@ struct Explanation {
     verdict: String,
     summary: String,
     reasons: Vec<String>,
+    /// One entry for the summary, and one for each reason. Servers of 0.13.0 send none.
+    #[serde(default, skip_serializing)]
+    dates: Vec<Option<Dates>>,
     #[serde(default)]
     commands: Vec<String>,
     nearest: Vec<String>,
@@ -74,25 +78,27 @@ struct Explanation {
 }
 
 impl Explanation {
-    fn answer(&self) -> Answer<'_> {
-        let mut lines = Vec::new();
+    fn answer(&self) -> Answer {
+        let mut dates = self.dates.iter().cloned();
+        let mut sentence = |text: &String| Sentence {
+            text: text.clone(),
+            dates: dates.next().flatten(),
+        };
+        let (summary, mut details) = (sentence(&self.summary), Vec::new());
         if !self.nearest.is_empty() {
-            lines.push(format!("  Similar names: {}", self.nearest.join(", ")));
+            details.push(format!("Similar names: {}", self.nearest.join(", ")).into());
         }
-        lines.extend(self.reasons.iter().map(|reason| format!("  {reason}")));
-        lines.extend(self.commands.iter().map(|command| format!("    {command}")));
-        lines.extend(self.addresses().map(|addresses| format!("  {addresses}")));
+        details.extend(self.reasons.iter().map(sentence));
+        details.extend(self.commands.iter().map(|it| format!("  {it}").into()));
+        details.extend(self.addresses().map(Sentence::from));
         let problems = self.checks.of(Severity::Problem);
         let problems = problems.filter(|it| !EXPLAINED.iter().any(|check| it.is(check)));
-        lines.extend(
+        details.extend(
             Entry::remedies(problems)
-                .iter()
-                .map(|it| format!("  {}", it.text)),
+                .into_iter()
+                .map(|it| it.text.into()),
         );
-        Answer {
-            summary: &self.summary,
-            details: lines,
-        }
+        Answer { summary, details }
     }
 }
 

@@ -1,10 +1,11 @@
 //! Explains a topic that is not in the tables.
 
 use super::nearest::{differs_only_in_namespace, nearest};
+use super::sentence::Sentence;
 use super::{Absence, Explanation, Verdict, causes};
 use crate::diagnosis::history::Row;
 use crate::diagnosis::incident::{Departure, Ending, Fate, UNKNOWN};
-use crate::diagnosis::phrases::{naming, quoted, time};
+use crate::diagnosis::phrases::{naming, quoted};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::record::open::AbsentTopic;
 use crate::diagnosis::system_topics;
@@ -19,12 +20,14 @@ pub(super) async fn never_seen<'a>(present: &'a Present, topic: &'a str) -> Expl
         let advice = "Its clients use the route of its parent topic, so ask about that topic.";
         return Explanation::new(topic, Verdict::NeverSeen, summary).with([advice]);
     }
-    let since = time(present.open.complete_since(present.now.wall_ms));
-    let summary = format!("{topic} has no route: no broker has registered it here since {since}.");
+    let summary = Sentence::dated(
+        [present.open.complete_since(present.now.wall_ms)],
+        |[since]| format!("{topic} has no route: no broker has registered it here since {since}."),
+    );
     let mut explanation = Explanation::new(topic, Verdict::NeverSeen, summary);
     if present.open.gaps().next().is_some() {
-        explanation.summary +=
-            " It may have been lost before, while the record of lost topics was full.";
+        let doubt = " It may have been lost before, while the record of lost topics was full.";
+        explanation.summary.push(doubt);
     }
     let routed = present.snapshot.topic_names();
     let absent = present.open.absent_topics().map(|topic| topic.name);
@@ -69,12 +72,12 @@ pub(super) fn forgotten<'a>(topic: &'a str, incidents: &[Row]) -> Option<Explana
         .find(|it| it.end.is_some() && it.incident.code != UNKNOWN)?;
     let end = last.end.as_ref().filter(|it| it.how == Ending::Forgotten)?;
     let (fate, left) = last.incident.fate()?;
-    let summary = format!(
-        "{topic} has no route: it left with broker {} at {}, which was forgotten at {}.",
-        fate.broker_name()?,
-        time(left),
-        time(end.time)
-    );
+    let broker = fate.broker_name()?;
+    let summary = Sentence::dated([left, end.time], |[left, forgotten]| {
+        format!(
+            "{topic} has no route: it left with broker {broker} at {left}, which was forgotten at {forgotten}."
+        )
+    });
     let advice = "If clients still need it, create it with mqadmin updateTopic.";
     Some(Explanation::new(topic, Verdict::Removed, summary).with([advice]))
 }
@@ -84,7 +87,7 @@ pub(super) fn vanished<'a>(
     topic: AbsentTopic<'a>,
     hides_sender: bool,
 ) -> Explanation<'a> {
-    let (name, at) = (topic.name, time(topic.time));
+    let name = topic.name;
     let mut absence = Absence::of(topic);
     absence.deleted_by.take_if(|_| hides_sender);
     let verdict = match topic.fate {
@@ -93,7 +96,7 @@ pub(super) fn vanished<'a>(
         Fate::Deleted(_) => Verdict::Deleted,
         _ => Verdict::Removed,
     };
-    let what = match (topic.fate, verdict) {
+    let what = |at: String| match (topic.fate, verdict) {
         (Fate::BrokerLeft(broker, _), Verdict::Lost) => {
             format!("it was lost with broker {broker} at {at}")
         }
@@ -112,20 +115,23 @@ pub(super) fn vanished<'a>(
             "it was restored or copied, and was dropped at {at} because broker {broker} had not confirmed it"
         ),
     };
-    let mut explanation = Explanation::new(name, verdict, format!("{name} has no route: {what}."));
+    let summary = Sentence::dated([topic.time], |[at]| {
+        format!("{name} has no route: {}.", what(at))
+    });
+    let mut explanation = Explanation::new(name, verdict, summary);
     explanation.absence = Some(absence);
     if let Fate::BrokerLeft(broker, departure) = topic.fate {
         let reasons = &mut explanation.reasons;
         if verdict == Verdict::Lost {
             let why = present.rejected.departure_phrase(broker, None, *departure);
-            reasons.push(format!("Broker {broker} was removed because {why}."));
+            reasons.push(format!("Broker {broker} was removed because {why}.").into());
         }
         let state = match present.snapshot.group_named(broker) {
             None => "has not returned. The route returns when it registers again",
             Some(group) if group.has_master() => "is back, but has not registered this topic",
             Some(_) => "has only slaves. The route returns with its master",
         };
-        reasons.push(format!("Broker {broker} {state}."));
+        reasons.push(format!("Broker {broker} {state}.").into());
     }
     explanation
         .with(causes::departed_brokers(present, name, topic.broker_name()))

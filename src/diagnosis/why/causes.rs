@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::Sources;
+use super::sentence::Sentence;
 use crate::diagnosis::checks::table::TOPIC_READ_ONLY;
 use crate::diagnosis::history::Row;
-use crate::diagnosis::phrases::{few, naming, time};
+use crate::diagnosis::phrases::{few, naming};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::record::open::hash_of;
 use crate::diagnosis::writable::choice::{Choice, Obstacle, Route, Rule};
@@ -26,7 +27,7 @@ pub(super) fn obstacles<'a>(
     choice: &Choice<'a>,
     is_in_zone: impl Fn(&str) -> bool,
     sources: &Sources<'_>,
-) -> Vec<String> {
+) -> Vec<Sentence> {
     let mut by_obstacle = BTreeMap::<Obstacle, Vec<&str>>::new();
     let mut add = |obstacle: Option<Obstacle>, name: &'a str| {
         if let Some(obstacle) = obstacle.filter(|_| is_in_zone(name)) {
@@ -44,7 +45,7 @@ pub(super) fn obstacles<'a>(
     }
     let mut reasons = Vec::new();
     for (obstacle, names) in by_obstacle {
-        reasons.extend(sentence(obstacle, &few(&names), choice.rule));
+        reasons.extend(sentence(obstacle, &few(&names), choice.rule).map(Sentence::from));
         let detail = |name: &&str| match obstacle {
             Obstacle::Hidden | Obstacle::Drained => last_action(sources, name, [Drain, Hide]),
             Obstacle::NoMaster | Obstacle::NotInRoute => absent_master(present, name),
@@ -131,7 +132,7 @@ pub(super) fn departed_brokers(
     present: &Present,
     topic: &str,
     except: Option<&str>,
-) -> Vec<String> {
+) -> Vec<Sentence> {
     let (hash, all) = (hash_of(topic), &present.open.left_topics);
     // A slave may have brought the queues back.
     let is_back = |name: &str| (present.snapshot.queues_of(topic)).any(|it| *it.0.name == *name);
@@ -140,7 +141,7 @@ pub(super) fn departed_brokers(
     });
     let names = left.iter().map(|it| &*it.broker_name);
     let statement = "Gone from the cluster, with their queues of this topic";
-    let heading = naming(statement, names.clone());
+    let heading = naming(statement, names.clone()).map(Sentence::from);
     let details = (names.take(DETAILS)).filter_map(|name| absent_master(present, name));
     heading.into_iter().chain(details).collect()
 }
@@ -160,14 +161,13 @@ pub(super) fn earlier_cause(incidents: &[Row]) -> Option<String> {
     })
 }
 
-fn absent_master(present: &Present, name: &str) -> Option<String> {
+fn absent_master(present: &Present, name: &str) -> Option<Sentence> {
     let mut absent = present.open.brokers.named(name);
     let master = absent.find(|broker| broker.id == MASTER_ID)?;
-    let (addr, at) = (&master.addr, time(master.time));
-    let reason = present.departure_phrase(master);
-    Some(format!(
-        "The master of {name}, {addr}, was removed at {at} because {reason}."
-    ))
+    let (addr, reason) = (&master.addr, present.departure_phrase(master));
+    Some(Sentence::dated([master.time], |[at]| {
+        format!("The master of {name}, {addr}, was removed at {at} because {reason}.")
+    }))
 }
 
 /// Names the sender of the newest action of these `kinds` for a broker name.
@@ -175,7 +175,7 @@ fn last_action(
     sources: &Sources<'_>,
     name: &str,
     kinds: [fn(Name) -> AdminAction; 2],
-) -> Option<String> {
+) -> Option<Sentence> {
     let wanted = kinds.map(|kind| kind(name.into()));
     let sent = (sources.actions.iter()).find(|it| wanted.contains(&it.action))?;
     let what = match sent.action {
@@ -188,5 +188,7 @@ fn last_action(
         true => "An administrator",
         false => &sent.sender,
     };
-    Some(format!("{sender} {what} {name} at {}.", time(sent.time)))
+    Some(Sentence::dated([sent.time], |[at]| {
+        format!("{sender} {what} {name} at {at}.")
+    }))
 }

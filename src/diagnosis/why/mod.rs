@@ -7,8 +7,10 @@ mod elections;
 mod nearest;
 mod repair;
 mod routed;
+pub(crate) mod sentence;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::once;
 
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +27,7 @@ use super::writable::choice::{Obstacle, Target};
 use crate::collect::CollectTree as _;
 use crate::session::client_stats::Report;
 use crate::session::tally::AdminAction;
+use sentence::{Dates, Sentence};
 
 /// The default of [`Query::limit`].
 const ROWS: usize = 100;
@@ -127,8 +130,10 @@ enum Verdict {
 pub(crate) struct Explanation<'a> {
     topic: &'a str,
     verdict: Verdict,
-    summary: String,
-    reasons: Vec<String>,
+    summary: Sentence,
+    reasons: Vec<Sentence>,
+    /// One entry for the summary, and one for each reason.
+    dates: Vec<Option<Dates>>,
     /// The shell commands that the last reason introduces.
     commands: Vec<String>,
     /// The failed health checks that concern the topic or its brokers.
@@ -166,16 +171,16 @@ struct Queues<'a> {
 }
 
 impl<'a> Explanation<'a> {
-    fn new(topic: &'a str, verdict: Verdict, summary: String) -> Self {
+    fn new(topic: &'a str, verdict: Verdict, summary: impl Into<Sentence>) -> Self {
         Self {
             topic,
             verdict,
-            summary,
+            summary: summary.into(),
             ..Self::default()
         }
     }
 
-    fn with(mut self, reasons: impl IntoIterator<Item: Into<String>>) -> Self {
+    fn with(mut self, reasons: impl IntoIterator<Item: Into<Sentence>>) -> Self {
         self.reasons.extend(reasons.into_iter().map(Into::into));
         self
     }
@@ -231,10 +236,13 @@ pub(crate) async fn explain<'a>(
     };
     explanation.checks = assessment.findings();
     if (assessment.facts.iter()).any(|it| matches!(it.cause, Cause::Conflict(_))) {
-        explanation.summary += " A conflict between brokers can strand its messages.";
+        explanation
+            .summary
+            .push(" A conflict between brokers can strand its messages.");
     }
-    let mut reasons = explanation.unseen_causes(present, &holders);
-    reasons.append(&mut explanation.reasons);
+    let unseen = explanation.unseen_causes(present, &holders);
+    (explanation.reasons).splice(..0, unseen.into_iter().map(Into::into));
+    let mut reasons = Vec::new();
     if explanation.verdict != Verdict::Ok {
         reasons.extend(causes::earlier_cause(&sources.incidents));
     }
@@ -248,6 +256,9 @@ pub(crate) async fn explain<'a>(
         reasons.extend(repair.reasons);
         explanation.commands = repair.commands;
     }
-    (explanation.reasons, explanation.incidents) = (reasons, sources.incidents);
+    let mut explanation = explanation.with(reasons);
+    let sentences = once(&explanation.summary).chain(&explanation.reasons);
+    explanation.dates = sentences.map(|it| it.dates.clone()).collect();
+    explanation.incidents = sources.incidents;
     explanation
 }
