@@ -39,7 +39,7 @@ lists! {
     SILENT_TOPICS: MASTER_SILENT, "topicsOnSilentMasters",
         "topic has writable queues only on silent masters", "topics have writable queues only on silent masters";
     LATE_TOPICS: BROKER_LATE, "topicsOnLateMasters",
-        "topic has writable queues only on overdue masters", "topics have writable queues only on overdue masters";
+        "topic has writable queues only on late masters", "topics have writable queues only on late masters";
     READ_ONLY_TOPICS: TOPIC_READ_ONLY, "readOnlyTopics",
         "topic is read-only", "topics are read-only";
     UNREAD_TOPICS: QUEUES_UNREAD, "topicsWithUnreadQueues",

@@ -55,7 +55,7 @@ checks! {
             "A broker has left without unregistering, and has not returned.",
             "Start the broker, or restart it if it hangs. If it is retired, run `namesrv forget BROKER`.";
         BROKER_LATE: Problem, "#brokers/late",
-            "A broker has been silent for 5/8 of its timeout, which is usually 75 of 120 seconds. Or a topic is writable only at \
+            "The server has not heard a broker for 5/8 of its timeout, which is usually 75 of 120 seconds. Or a topic is writable only at \
              such masters.",
             "Check the broker's host, its network, and its pauses for garbage collection. Stop it if it is frozen, \
              because the routes name it until its timeout.";
@@ -161,7 +161,7 @@ checks! {
             "A restored or copied broker has not registered yet.",
             "Wait 30 seconds, in which every broker registers.";
         MASTER_OVERDUE: Notice, "#brokers",
-            "A master has been silent for 35 seconds, but is not late yet.",
+            "The server has not heard a master for 35 seconds, but it is not late yet.",
             "Check the broker, unless its registerNameServerPeriod is longer than the usual 30 seconds.";
         BROKER_STOPPED: Notice, "#brokers/unregistered",
             "A broker has unregistered, as it does at SIGTERM, and has not returned. A drained name without any broker \

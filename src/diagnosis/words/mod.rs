@@ -79,15 +79,16 @@ fn describe<'a>(present: &Present, facts: &'a [Fact<'a>]) -> Vec<Statement<'a>> 
         ))),
         Cause::Probes(state) => plain(in_state(&names, "master", probe_state(*state))),
         Cause::Late { .. } => {
-            let text = in_state(&labels(facts), "broker", "overdue");
+            let text = in_state(&labels(facts), "broker", "late");
             plain(text.map(|it| it + " Clients may fail there."))
         }
         Cause::Overdue => {
-            let state = "silent for longer than the usual period between registrations";
-            plain(in_state(&names, "master", state))
+            let text = in_state(&names, "master", "overdue");
+            plain(text.map(|it| it + " Brokers usually register every 30 s."))
         }
         Cause::Deposed => {
-            let state = "in the routes, although the controller has deposed the broker there";
+            let state =
+                "outdated, because the controller has deposed the broker that the routes name";
             plain(in_state(&labels(facts), "master", state))
         }
         Cause::Controller(cause) => {
@@ -120,8 +121,9 @@ pub(super) fn phrase(present: &Present, fact: &Fact<'_>) -> Cow<'static, str> {
         Cause::LeaseExpired => "an interrupted switch has left it drained".into(),
         Cause::OnlySlaves { .. } => "it has only slaves".into(),
         Cause::Probes(state) => probe_state(*state).into(),
-        Cause::Late { is_master: true } | Cause::Overdue => "the master is silent".into(),
-        Cause::Late { is_master: false } => "the slave is silent".into(),
+        Cause::Late { is_master: true } => "the master is late".into(),
+        Cause::Late { is_master: false } => "the slave is late".into(),
+        Cause::Overdue => "the master is overdue".into(),
         Cause::Deposed => "the controller has deposed the master".into(),
         Cause::Drained(drain) => drain_state(*drain).into(),
         Cause::Controller(cause) => controller::words::phrase(*cause),

@@ -350,7 +350,7 @@ fn why_doubts_overdue_and_deposed_masters_without_the_setting() {
     wait_for_text(
         &site,
         "/why?topic=v",
-        &["8 writable queues may fail", "is overdue: bb"],
+        &["8 writable queues may fail", "is late: bb"],
     );
     wait_for_text(&site, "/status", &["MASTER_OUTDATED", "BROKER_LATE"]);
 }

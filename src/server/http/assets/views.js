@@ -61,7 +61,7 @@ export const VIEWS = {
     load: brokers, hasChecks: true, refusals: NO_SUCH_CHECK,
     filters: {
       "": "All", problem: "Problems", missing: "Missing", no_master: "No master", silent: "Silent", late: "Late", degraded: "Degraded",
-      unconfirmed: "Unconfirmed", up: "Up", drained: "Drained", unmapped: "Not mapped", unregistered: "Unregistered",
+      unconfirmed: "Unconfirmed", up: "Up", drained: "Drained", unmapped: "Not mapped", unregistered: "Stopped",
     },
   },
   topics: {
