@@ -56,7 +56,7 @@ fn close_while_frozen(site: &Site) {
 #[ignore = "waits: the server is frozen for eight seconds"]
 fn freeze_makes_no_broker_late() {
     let site = Site::start();
-    let registration = (BROKER.register(1, &["t"])).with("heartbeatTimeoutMillis", "10000");
+    let registration = (BROKER.register(1, &["t", "u"])).with("heartbeatTimeoutMillis", "10000");
     let _broker = register(&site, &registration);
     site.server.signal("STOP");
     sleep(Duration::from_secs(8));

@@ -1,6 +1,7 @@
 //! The record of incidents costs a server with little memory neither its life nor its clients.
 
-use std::io::Write as _;
+use std::fs;
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::ops::Range;
 use std::thread::sleep;
@@ -9,12 +10,13 @@ use std::time::Duration;
 use crate::container::Groups;
 use crate::observe::cluster::{registration, send};
 use crate::observe::site::Site;
-use testkit::harness::{Home, measured};
+use testkit::harness::{Home, TEST_TIMEOUT, measured, need_descriptors, wait_until};
 use testkit::peer::Peer;
+use testkit::request::Request;
 
 const LIMIT_MIB: u64 = 128;
 const TOPICS_OF_GROUP: usize = 1000;
-const OTHER_GROUPS: usize = 200;
+const GROUPS: usize = 200;
 
 fn serve(groups: &Groups) -> Site {
     let home = Home::new();
@@ -38,9 +40,23 @@ fn wait_for_lost(site: &Site, groups: usize) {
     site.json_when("/status", |status| status["lostBrokerNames"] == groups);
 }
 
-fn used_mib(site: &Site) -> f64 {
-    let process = [("budget", "process")];
-    site.metric("rocketmq_nameserver_memory_used_bytes", &process) / f64::from(1 << 20)
+/// Without the program's code, which is large in a debug build.
+fn heap_mib(site: &Site) -> usize {
+    let status = fs::read_to_string(format!("/proc/{}/status", site.server.pid())).unwrap();
+    let kib = status.lines().find_map(|it| it.strip_prefix("RssAnon:"));
+    let kib = kib.unwrap().trim().trim_end_matches(" kB");
+    kib.parse::<usize>().unwrap() / 1024
+}
+
+/// Returns when the server has begun its response.
+fn stalled_reader(site: &Site) -> TcpStream {
+    let mut reader = TcpStream::connect(site.url.trim_start_matches("http://")).unwrap();
+    let request = "GET /topics?health=problem&limit=99999 HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    reader.write_all(request.as_bytes()).unwrap();
+    reader.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+    // The server may drop a response at any time.
+    let _ = reader.read(&mut [0]);
+    reader
 }
 
 #[test]
@@ -48,48 +64,53 @@ fn used_mib(site: &Site) -> f64 {
 fn readers_that_wait_while_brokers_return_keep_no_copy_each() {
     let groups = Groups::new(LIMIT_MIB << 20).expect("no control group can be made");
     let site = serve(&groups);
-    let _others = masters(&site, 25..200);
+    let _others = masters(&site, 25..GROUPS);
     drop(masters(&site, 0..25));
     wait_for_lost(&site, 25);
-    let (mut readers, mut returned) = (Vec::new(), Vec::new());
+    let (mut connections, mut peak_mib) = (Vec::new(), 0);
     for group in 0..16 {
-        let mut reader = TcpStream::connect(site.url.trim_start_matches("http://")).unwrap();
-        let request = "GET /topics?health=problem&limit=99999 HTTP/1.1\r\nHost: localhost\r\n\r\n";
-        reader.write_all(request.as_bytes()).unwrap();
-        readers.push(reader);
-        returned.push(masters(&site, group..group + 1));
+        connections.push((stalled_reader(&site), masters(&site, group..group + 1)));
+        peak_mib = peak_mib.max(heap_mib(&site));
     }
-    drop(readers);
+    measured(&format!("peak heap: {peak_mib} MiB"));
+    assert!(peak_mib < 80, "{peak_mib} MiB");
     wait_for_lost(&site, 9);
-    let peak_mib = site.server.peak_resident_kib() / 1024;
-    measured(&format!("peak memory: {peak_mib} MiB"));
 }
 
 #[test]
 #[ignore = "root: makes control groups"]
-fn past_causes_no_warning_and_costs_few_connections() {
+fn past_is_evicted_before_it_causes_a_warning() {
+    need_descriptors(10_000);
     let groups = Groups::new(LIMIT_MIB << 20).expect("no control group can be made");
     let site = serve(&groups);
-    // The estimate of the baseline follows a change within two seconds.
-    let settle = || sleep(Duration::from_secs(3));
+    let used_mib = || {
+        let process = [("budget", "process")];
+        site.metric("rocketmq_nameserver_memory_used_bytes", &process) / f64::from(1 << 20)
+    };
     let mut rack = masters(&site, 0..20);
-    let _others = masters(&site, 20..OTHER_GROUPS);
-    let capacity = || site.metric("rocketmq_nameserver_connections_limit", &[]);
-    settle();
-    let before = (used_mib(&site), capacity());
-    for _ in 0..2 {
+    let _others = masters(&site, 20..GROUPS);
+    let mut clients = Vec::new();
+    wait_until("48 MiB are in use", TEST_TIMEOUT, || {
+        // More than 200 clients fit into a MiB.
+        let count = ((48.0 - used_mib()) * 200.0) as usize;
+        for _ in 0..count {
+            let mut client = site.server.connect();
+            client.send(&Request::new(105).with("topic", "none").json_frame());
+            clients.push(client);
+        }
+        // The server samples its memory four times a second.
+        sleep(Duration::from_secs(1));
+        count < 200
+    });
+    let before_mib = used_mib();
+    for _ in 0..3 {
         drop(rack);
         wait_for_lost(&site, 20);
         rack = masters(&site, 0..20);
         wait_for_lost(&site, 0);
     }
-    settle();
-    let after = (used_mib(&site), capacity());
-    measured(&format!(
-        "MiB and connections: {before:.0?}, then {after:.0?}"
-    ));
     site.json_when("/status", |status| {
         !status["checks"].to_string().contains("LIMIT_NEAR")
     });
-    assert!(after.1 > 0.85 * before.1, "{before:?}, then {after:?}");
+    measured(&format!("{before_mib:.0} MiB, then {:.0}", used_mib()));
 }
