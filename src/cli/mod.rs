@@ -9,6 +9,7 @@ mod drain;
 mod forget;
 mod health;
 mod help;
+mod incidents;
 mod named;
 mod names;
 mod operations;

@@ -12,6 +12,7 @@ use super::args::Cli;
 use super::context::{Checked, Context};
 use super::controller::args::ControllerOptions;
 use super::help::{self, examples};
+use super::incidents::IncidentsOptions;
 use super::output::{self, DONE, Format, OutputFlag};
 use super::status::StatusOptions;
 use crate::cli::drain::list::DrainList;
@@ -71,6 +72,18 @@ pub(super) enum Command {
     Status {
         #[command(flatten)]
         status: StatusOptions,
+        #[command(flatten)]
+        output: OutputFlag,
+    },
+
+    /// List the outages, stops and drains of the last day
+    ///
+    /// Prints one row for each cause, and what a server has not seen. Exits with 0, or with 2 if a NameServer does
+    /// not respond.
+    #[command(after_help = examples(&["incidents --since 12h ns1:9876 ns2:9876"]))]
+    Incidents {
+        #[command(flatten)]
+        incidents: IncidentsOptions,
         #[command(flatten)]
         output: OutputFlag,
     },
@@ -225,6 +238,7 @@ impl Command {
             Self::Health(output)
             | Self::Diff { output, .. }
             | Self::Status { output, .. }
+            | Self::Incidents { output, .. }
             | Self::Why { output, .. } => output.format(),
             Self::Drain(drain) => OutputFlag { json: drain.json }.format(),
             Self::Controller(controller) => controller.format(),
@@ -262,6 +276,7 @@ impl Command {
                 ))
             }
             Self::Status { status, .. } => status.run(&context()?),
+            Self::Incidents { incidents, .. } => incidents.run(&context()?),
             Self::Drain(drain) => drain.run(&context()?),
             Self::Controller(controller) => controller.run(&context()?),
             Self::Undrain {

@@ -2,33 +2,36 @@
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
+use std::collections::HashSet;
 
 use serde::Serialize;
 
 use super::checks::table::Severity;
-use super::incident::{End, Incident, Kind, TOPIC_ABSENT, UNKNOWN};
-use super::lines::Line;
-use super::lines::incidents::IncidentLines;
+use super::incident::{End, Ending, Incident, Kind, TOPIC_ABSENT, UNKNOWN};
+use super::list::episodes::{Episode, episodes};
 use super::record::Record;
+use super::record::open::{Open, hash_of};
 use crate::route::Name;
+use crate::route::snapshot::Snapshot;
 
 /// Incidents in the view of one subject.
 const MAX_ROWS: usize = 200;
-/// The latest lines are made of so many beginnings and ends.
-const MAX_EVENTS: usize = 2000;
 
 /// An incident as the JSON pages show it. Times are milliseconds since 1970.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Row {
     code: Cow<'static, str>,
     is_problem: bool,
     why: String,
-    /// For a topic, the broker name that has caused the incident.
+    /// For a topic, the broker name that has caused the incident, or that has had it.
     #[serde(skip_serializing_if = "Option::is_none")]
     broker_name: Option<Name>,
     #[serde(skip_serializing_if = "Option::is_none")]
     broker_addr: Option<Name>,
+    /// Whether this is an incident of one of a topic's brokers.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_of_broker: bool,
     began: i64,
     ended: Option<i64>,
     /// Whether the server has not seen one of its ends.
@@ -49,12 +52,23 @@ impl Row {
             why: incident.cause.text().into_owned(),
             broker_name: incident.cause.broker_name().cloned(),
             broker_addr: incident.addr.clone(),
+            is_of_broker: false,
             began: incident.began,
             ended: end.map(|end| end.time),
             may_be_longer: incident.may_be_longer(end),
             count: (incident.count > 0).then_some(incident.count),
             incident: incident.clone(),
             end: end.cloned(),
+        }
+    }
+
+    fn of_broker(episode: &Episode<'_>) -> Self {
+        Self {
+            broker_name: Some(episode.broker_name.into()),
+            is_of_broker: true,
+            began: episode.began,
+            may_be_longer: episode.may_be_longer,
+            ..Self::new(episode.last.incident, episode.last.end)
         }
     }
 }
@@ -73,38 +87,45 @@ pub(crate) fn of_subject(record: &Record, kind: Kind, name: &str) -> Vec<Row> {
     open.chain(closed).take(MAX_ROWS).collect()
 }
 
-/// The latest lines of the log about incidents, oldest first.
-pub(crate) fn latest_lines(record: &Record) -> Vec<Line> {
-    let mut events = Vec::new();
-    for kind in [Kind::Server, Kind::BrokerName, Kind::Topic] {
-        for subject in record.open.of_kind(kind).unordered() {
-            let logged = subject.incidents.iter().filter(|it| it.is_logged);
-            events.extend(logged.map(|it| (it.began, kind, &subject.name, it, None)));
-            if events.len() > 2 * MAX_EVENTS {
-                events.select_nth_unstable_by_key(MAX_EVENTS, |it| Reverse(it.0));
-                events.truncate(MAX_EVENTS);
-            }
-        }
-    }
-    for it in record
-        .closed()
-        .filter(|it| it.incident.is_logged)
-        .take(MAX_EVENTS)
-    {
-        let opening = (it.incident.began, it.kind, &it.name, &*it.incident, None);
-        events.extend((it.incident.code != UNKNOWN).then_some(opening));
-        events.push((
-            it.end.time,
-            it.kind,
-            &it.name,
-            &*it.incident,
-            Some(&*it.end),
-        ));
-    }
-    events.sort_by_key(|it| (it.0, it.4.is_some(), it.2));
-    let mut lines = IncidentLines::default();
-    for (_, kind, name, incident, end) in &events[events.len().saturating_sub(MAX_EVENTS)..] {
-        lines.add(*kind, name, incident, *end);
-    }
-    lines.take()
+/// The incidents of a topic's brokers, with one row for each episode: sends to a dead broker fail although the topic
+/// has others. Problems come first, and the latest of them.
+pub(crate) fn of_brokers(record: &Record, snapshot: &Snapshot, topic: &str) -> Vec<Row> {
+    let routed = snapshot.queues_of(topic).map(|(group, _)| &*group.name);
+    let names = HashSet::<_>::from_iter(routed.chain(departed(&record.open, topic)));
+    let mut found = episodes(record, |it| {
+        it.kind == Kind::BrokerName && names.contains(it.name)
+    });
+    found.retain(Episode::concerns_clients);
+    found.sort_unstable_by_key(|it| (it.is_planned(), Reverse(it.began), it.broker_name));
+    found.iter().take(MAX_ROWS).map(Row::of_broker).collect()
+}
+
+/// The past of a topic, from its `own` incidents and those of its brokers. The open ones come first, and then
+/// the latest. The stops and drains of its brokers come last, because a rolling restart has many.
+pub(crate) fn join(mut own: Vec<Row>, of_brokers: Vec<Row>) -> Vec<Row> {
+    own.extend(of_brokers);
+    own.truncate(MAX_ROWS);
+    own.sort_by_key(|it| {
+        let is_minor = it.is_of_broker && !it.is_problem;
+        it.ended.map(|ended| (is_minor, Reverse(ended)))
+    });
+    own
+}
+
+/// The broker names that had queues of the topic when their last broker left, and that have no master yet.
+pub(super) fn departed<'a>(open: &'a Open, topic: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let hash = hash_of(topic);
+    let left = open.left_topics.sorted(|it| it.topics().contains(&hash));
+    left.into_iter().map(|it| &*it.broker_name)
+}
+
+/// When the last problem of a broker or a topic ended.
+pub(crate) fn last_outage(record: &Record) -> Option<i64> {
+    let mut closed = record.closed();
+    let last = closed.find(|it| {
+        it.kind != Kind::Server
+            && it.end.how != Ending::Superseded
+            && it.incident.severity() == Severity::Problem
+    });
+    last.map(|it| it.end.time)
 }

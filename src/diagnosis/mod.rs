@@ -12,6 +12,7 @@ pub(crate) mod faults;
 pub(crate) mod history;
 pub(crate) mod incident;
 pub(crate) mod lines;
+pub(crate) mod list;
 pub(crate) mod monitor;
 pub(crate) mod phrases;
 pub(crate) mod present;

@@ -23,6 +23,12 @@ pub(crate) enum ReportQuery {
     },
     /// The names of the brokers that have left the tables.
     AbsentNames,
+    #[serde(rename_all = "camelCase")]
+    Incidents {
+        /// A length of time, because the clocks of two hosts may differ.
+        within_ms: u64,
+        has_all_names: bool,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,6 +72,8 @@ pub(crate) struct ServerStatus {
     /// The texts of `checks`, by severity.
     pub(crate) problems: Vec<String>,
     pub(crate) notices: Vec<String>,
+    /// When the last problem of a broker or a topic ended, in milliseconds since 1970.
+    pub(crate) last_outage_ended: Option<i64>,
     pub(crate) unconfirmed_broker_names: Vec<String>,
     /// The lists of names that the problems abbreviate.
     pub(crate) lists: BTreeMap<String, Vec<String>>,

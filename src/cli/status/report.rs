@@ -12,7 +12,7 @@ use crate::cli::output::{DONE, Line, NO_RESPONSE, PROBLEM, Report};
 use crate::cli::probe;
 use crate::diagnosis::checks::finding::{Finding, Findings};
 use crate::diagnosis::checks::table::{SERVERS_DISAGREE, Severity};
-use crate::diagnosis::phrases::count;
+use crate::diagnosis::phrases::{count, time};
 use crate::diagnosis::report::ServerStatus;
 use crate::server::remote::controller::is_java_error;
 
@@ -31,6 +31,8 @@ pub(super) struct Verdict<'a> {
     cluster: Cluster<'a>,
     pub(super) findings: Findings,
     ignored_codes: &'a [String],
+    /// Points to `namesrv incidents` if an outage has ended within the last day.
+    last_outage: Option<String>,
 }
 
 impl<'a> Verdict<'a> {
@@ -65,7 +67,17 @@ impl<'a> Verdict<'a> {
             }
             finding.remedy = complete(&finding.remedy);
         }
+        let ends = cluster
+            .responses()
+            .map(|(_, it)| it.status.last_outage_ended);
+        let last_outage = ends.flatten().max().map(|ended| {
+            let ended = time(ended);
+            complete(&format!(
+                "An outage ended at {ended}. `namesrv incidents` lists the last day."
+            ))
+        });
         Self {
+            last_outage,
             cluster,
             findings,
             ignored_codes,
@@ -151,7 +163,9 @@ impl Report for Verdict<'_> {
         if let Some(drains) = list::summary(cluster.responses().flat_map(|(_, it)| &it.drains)) {
             lines.extend([String::new(), format!("Drains: {drains}")]);
         }
-        lines.extend([String::new(), probe::coverage(cluster.probe.as_ref())]);
+        lines.push(String::new());
+        lines.extend(self.last_outage.clone());
+        lines.push(probe::coverage(cluster.probe.as_ref()));
         if self.exit_code() == DONE {
             lines.push(self.conclusion().to_owned());
         }

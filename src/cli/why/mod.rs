@@ -9,12 +9,14 @@ mod sources;
 use std::io;
 use std::time::{Duration, Instant};
 
+use chrono::Utc;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::addresses;
 use super::context::{Checked, Context};
 use super::drain::MAX_LISTED_NAMES;
+use super::incidents::topic::last_incidents;
 use super::output::{self, DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, print_error};
 use super::probe::{self, Probe, Targets};
 use super::status::sections::{Entry, add_section};
@@ -215,6 +217,11 @@ impl Report for Explanations<'_> {
             }
         }
         let merged = answers::merge(answers, self.responses.len()).into_iter();
+        let pasts = self.responses.iter().map(|(address, response)| {
+            let details = response.as_ref().ok().map(|it| &it.details);
+            (*address, details.and_then(|it| it.get("incidents")))
+        });
+        let merged = merged.chain(last_incidents(pasts, Utc::now().timestamp_millis()));
         lines.extend(merged.chain(self.probe_lines()).map(Line::Stdout));
         lines
     }

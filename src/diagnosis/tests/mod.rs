@@ -7,6 +7,7 @@ mod clocks;
 mod costs;
 mod file;
 mod limits;
+mod list;
 mod maintenance;
 mod oracle;
 mod outages;

@@ -46,6 +46,7 @@ pub(super) fn explained(present: &Present, topic: &str, limit: Option<usize>) ->
     };
     let sources = Sources {
         incidents: Vec::new(),
+        broker_incidents: Vec::new(),
         actions: Vec::new(),
         clients: Report::new([], 0),
         hides_senders: false,

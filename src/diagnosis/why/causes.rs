@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use super::Sources;
 use super::sentence::Sentence;
 use crate::diagnosis::checks::table::TOPIC_READ_ONLY;
-use crate::diagnosis::history::Row;
+use crate::diagnosis::history::{Row, departed};
 use crate::diagnosis::phrases::{few, naming};
 use crate::diagnosis::present::Present;
-use crate::diagnosis::record::open::hash_of;
 use crate::diagnosis::writable::choice::{Choice, Obstacle, Route, Rule};
 use crate::route::Name;
 use crate::route::read::silent::Exemption;
@@ -133,13 +132,10 @@ pub(super) fn departed_brokers(
     topic: &str,
     except: Option<&str>,
 ) -> Vec<Sentence> {
-    let (hash, all) = (hash_of(topic), &present.open.left_topics);
     // A slave may have brought the queues back.
     let is_back = |name: &str| (present.snapshot.queues_of(topic)).any(|it| *it.0.name == *name);
-    let left = all.sorted(|it| {
-        it.topics().contains(&hash) && Some(&*it.broker_name) != except && !is_back(&it.broker_name)
-    });
-    let names = left.iter().map(|it| &*it.broker_name);
+    let left = departed(&present.open, topic).filter(|it| Some(*it) != except && !is_back(it));
+    let names = Vec::from_iter(left).into_iter();
     let statement = "Gone from the cluster, with their queues of this topic";
     let heading = naming(statement, names.clone()).map(Sentence::from);
     let details = (names.take(DETAILS)).filter_map(|name| absent_master(present, name));

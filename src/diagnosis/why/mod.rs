@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::checks::finding::Findings;
 use super::checks::table::{self as check, Check};
-use super::history::Row;
+use super::history::{self, Row};
 use super::present::{Present, Scope};
 use super::record::open::AbsentTopic;
 use super::rules::assessment::Assessment;
@@ -58,6 +58,7 @@ pub(crate) struct SentAction {
 pub(crate) struct Sources<'a> {
     /// Those of the topic.
     pub(crate) incidents: Vec<Row>,
+    pub(crate) broker_incidents: Vec<Row>,
     /// Newest first.
     pub(crate) actions: Vec<SentAction>,
     pub(crate) clients: Report<'a>,
@@ -148,7 +149,7 @@ pub(crate) struct Explanation<'a> {
     queues: Vec<Queues<'a>>,
     /// The queues that producers choose, by broker name.
     targets: BTreeMap<&'a str, Target>,
-    /// Those of the last day: the open ones first, and then the latest.
+    /// Those of the topic and of its brokers within the last day.
     incidents: Vec<Row>,
 }
 
@@ -223,6 +224,7 @@ pub(crate) async fn explain<'a>(
     let vanished = present.open.absent_topic(topic);
     let holders: BTreeSet<_> = holders
         .chain(vanished.and_then(|it| it.broker_name()))
+        .chain(history::departed(&present.open, topic))
         .collect_tree();
     let assessment = Assessment::within(present, Scope::Topic(topic, &holders)).await;
     let mut explanation = if let Some(id) = snapshot.topic_id(topic) {
@@ -259,6 +261,6 @@ pub(crate) async fn explain<'a>(
     let mut explanation = explanation.with(reasons);
     let sentences = once(&explanation.summary).chain(&explanation.reasons);
     explanation.dates = sentences.map(|it| it.dates.clone()).collect();
-    explanation.incidents = sources.incidents;
+    explanation.incidents = history::join(sources.incidents, sources.broker_incidents);
     explanation
 }

@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::diagnosis::lines::Line;
 use crate::diagnosis::why::SentAction;
 use crate::server::health::own_checks::LATE_US;
-use crate::server::log::recent::{self, EVENTS_OF_KIND, LogEvent, QUEUED_KINDS};
+use crate::server::log::recent::{self, EVENTS_OF_KIND, KINDS, LogEvent};
 use crate::server::shared::Shared;
 use crate::server::shared::counters::{
     BUCKETS, Count, FullListTraffic, LATENCY_BOUNDS_US, RecentLoad, request_counts,
@@ -33,7 +32,7 @@ const MIN_LATE_INTERVALS: usize = 4;
 pub(super) struct History {
     samples: VecDeque<Sample>,
     full_list_samples: VecDeque<FullListSample>,
-    events: [VecDeque<LogEvent>; QUEUED_KINDS],
+    events: [VecDeque<LogEvent>; KINDS],
 }
 
 /// The counters at one moment.
@@ -132,13 +131,10 @@ impl History {
         }
     }
 
-    /// The last events with the lines about `incidents`, newest first.
-    fn events(&mut self, mut incidents: Vec<Line>) -> Vec<LogEvent> {
+    /// Newest first.
+    fn events(&mut self) -> Vec<LogEvent> {
         self.collect_events();
-        let incidents = incidents.split_off(incidents.len().saturating_sub(EVENTS_OF_KIND));
-        let incidents = incidents.into_iter().map(LogEvent::from);
-        let all = self.events.iter().flatten().cloned().chain(incidents);
-        let mut events: Vec<_> = all.rev().collect();
+        let mut events = Vec::from_iter(self.events.iter().flatten().rev().cloned());
         events.sort_by_key(|event| Reverse(event.time));
         events
     }
@@ -181,8 +177,8 @@ impl History {
         }
     }
 
-    pub(super) fn report(&mut self, incidents: Vec<Line>) -> Report {
-        let events = self.events(incidents);
+    pub(super) fn report(&mut self) -> Report {
+        let events = self.events();
         let pairs = self.samples.iter().zip(self.samples.iter().skip(1));
         Report {
             recent_load: self.recent_load(),

@@ -314,8 +314,9 @@ impl Pieces {
         items: impl ExactSizeIterator<Item = T>,
         to_row: impl FnMut(T) -> R,
     ) -> Option<()> {
-        self.buffer.push(b'{');
-        self.rows(name, window, items, to_row).await
+        let (total, limit) = (items.len(), window.limit.unwrap_or(ROWS));
+        let rows = items.skip(window.offset).take(limit).map(to_row);
+        self.selected_rows(name, total, rows).await
     }
 
     /// Like [`Self::table_of`], for client statistics, with `isEstimate` before the other fields.
@@ -326,22 +327,21 @@ impl Pieces {
         listed: &'a Listed<T>,
         to_row: impl FnMut(&'a T) -> R,
     ) -> Option<()> {
-        let start = format!("{{\"isEstimate\":{},", listed.is_estimate);
-        self.buffer.extend_from_slice(start.as_bytes());
-        self.rows(name, window, listed.items.iter(), to_row).await
+        let first = format!("\"isEstimate\":{},", listed.is_estimate);
+        self.fields.insert_str(0, &first);
+        self.table_of(name, window, listed.items.iter(), to_row)
+            .await
     }
 
-    async fn rows<T, R: Serialize>(
+    /// Like [`Self::table`], for `rows` that were already selected from `total`.
+    pub(super) async fn selected_rows<R: Serialize>(
         &mut self,
         name: &str,
-        window: &Window,
-        items: impl ExactSizeIterator<Item = T>,
-        to_row: impl FnMut(T) -> R,
+        total: usize,
+        rows: impl Iterator<Item = R>,
     ) -> Option<()> {
-        let start = format!("{}\"total\":{},\"{name}\":[", self.fields, items.len());
+        let start = format!("{{{}\"total\":{total},\"{name}\":[", self.fields);
         self.buffer.extend_from_slice(start.as_bytes());
-        let limit = window.limit.unwrap_or(ROWS);
-        let rows = items.skip(window.offset).take(limit).map(to_row);
         for (index, row) in rows.enumerate() {
             self.buffer
                 .extend_from_slice(if index > 0 { b",\n" } else { b"\n" });

@@ -5,6 +5,7 @@ mod clients;
 mod controller;
 mod evict;
 mod history;
+mod incidents;
 mod json;
 mod metrics;
 mod reports;

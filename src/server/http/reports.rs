@@ -19,6 +19,7 @@ use crate::collect::CollectTree as _;
 use crate::diagnosis::checks::{lists, table as check};
 use crate::diagnosis::controller::GroupHealth;
 use crate::diagnosis::incident::Kind;
+use crate::diagnosis::list::{self, List};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::record::brokers::AbsentBroker;
 use crate::diagnosis::report::{ReportQuery, ReportResponse, ServerStatus, StatusReport};
@@ -83,6 +84,15 @@ impl Reporter {
                 let absent = present.open.brokers.ledger.iter();
                 report_body(&Vec::from_iter(absent.map(|it| &*it.name)))
             }
+            Ok(ReportQuery::Incidents {
+                within_ms,
+                has_all_names,
+            }) => report_body(&self.incidents(&list::Query {
+                since: (self.shared.clock.now().wall_ms).saturating_sub_unsigned(within_ms),
+                names: if has_all_names { usize::MAX } else { 0 },
+                bytes: (self.shared.limits.frame.frame_bytes).saturating_sub(RESERVED_BYTES),
+                ..list::Query::default()
+            })),
             Err(error) => Err(format!(
                 "this server does not understand the report query: {error}"
             )),
@@ -108,10 +118,13 @@ impl Reporter {
         topic: &str,
         hides_senders: bool,
     ) -> (Present, why::Sources<'_>) {
-        let read = |record: &_| history::of_subject(record, Kind::Topic, topic);
-        let (present, incidents) = self.recorder.present_with(read);
+        let (present, (incidents, broker_incidents)) = self.recorder.present_with(|record| {
+            let of_brokers = history::of_brokers(record, &self.shared.published.load(), topic);
+            (history::of_subject(record, Kind::Topic, topic), of_brokers)
+        });
         let sources = why::Sources {
             incidents,
+            broker_incidents,
             actions: lock(&self.history).actions(),
             clients: self.shared.client_stats(),
             hides_senders,
@@ -119,10 +132,19 @@ impl Reporter {
         (present, sources)
     }
 
+    pub(super) fn incidents(&self, query: &list::Query<'_>) -> List {
+        let (_, list) = self.recorder.present_with(|record| {
+            let (snapshot, now) = (self.shared.published.load_full(), self.shared.clock.now());
+            list::list(record, &snapshot, now.wall_ms, query)
+        });
+        list
+    }
+
     async fn status(&self, has_lists: bool) -> serde_json::Result<StatusReport> {
         let peers_at_risk = self.recorder.survey().await;
-        let (shared, present, pace) = (&*self.shared, self.recorder.present(), Pace::default());
-        let history = lock(&self.history).report(Vec::new());
+        let (shared, pace) = (&*self.shared, Pace::default());
+        let (present, last_outage_ended) = self.recorder.present_with(history::last_outage);
+        let history = lock(&self.history).report();
         let mut assessment = Assessment::of(&present).await;
         let snapshot = &present.snapshot;
         let controller = present
@@ -148,6 +170,7 @@ impl Reporter {
         let page = serde_json::to_value(page)?;
         let mut server = ServerStatus::deserialize(&page)?;
         server.is_ready = Some(readiness::not_ready(shared).is_none());
+        server.last_outage_ended = last_outage_ended;
         server.clients = Some(client_connections(shared));
         let brokers = snapshot.brokers(&pace).await;
         server.unconfirmed_broker_names =

@@ -18,10 +18,10 @@ use super::evict::evictable;
 use super::history::lock;
 use super::reports::Reporter;
 use super::slots::Slot;
-use super::{brokers, clients, controller, json, metrics, status, topics};
+use super::{brokers, clients, controller, incidents, json, metrics, status, topics};
 use crate::diagnosis::rules::assessment::Assessment;
+use crate::diagnosis::why;
 use crate::diagnosis::writable::route_body;
-use crate::diagnosis::{history, why};
 use crate::server::health::readiness;
 use crate::server::shared::SharedRef;
 
@@ -45,6 +45,7 @@ const SCRIPTS: &[(&str, &str)] = &[
     ("/events.js", include_str!("assets/events.js")),
     ("/findings.js", include_str!("assets/findings.js")),
     ("/formats.js", include_str!("assets/formats.js")),
+    ("/incidents.js", include_str!("assets/incidents.js")),
     ("/page.js", include_str!("assets/page.js")),
     ("/patch.js", include_str!("assets/patch.js")),
     ("/place.js", include_str!("assets/place.js")),
@@ -96,6 +97,7 @@ fn tables() -> Router<Reporter> {
         .route("/clusters", get(json::clusters))
         .route("/brokers", get(list_brokers))
         .route("/topics", get(list_topics))
+        .route("/incidents", get(incidents::list))
         .route("/route", get(route))
         .route("/why", get(explain))
         .route("/clients", get(clients::list))
@@ -177,8 +179,8 @@ fn local(
 async fn show_status(State(reporter): State<Reporter>) -> Response {
     local(async move {
         let peers_at_risk = reporter.recorder.survey().await;
-        let (present, incidents) = reporter.recorder.present_with(history::latest_lines);
-        let report = lock(&reporter.history).report(incidents);
+        let present = reporter.recorder.present();
+        let report = lock(&reporter.history).report();
         let assessment = Assessment::of(&present).await;
         json::json(
             &status::status(

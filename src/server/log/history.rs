@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, SecondsFormat};
 use tracing::info;
 
-use super::recent::{self, LOG_ONLY, LogEvent};
-use crate::diagnosis::lines::{Class, Line};
+use super::recent::{self, LOG_ONLY};
+use crate::diagnosis::lines::Line;
 use crate::server::process::log_queue::LOG_QUEUE;
 
 /// The lines of a large outage do not fit into the log's queue at once. They wait for it this long in all.
@@ -40,9 +40,6 @@ pub(crate) fn write(lines: Vec<Line>) {
             "{}",
             line.message
         );
-        // The status page reads incidents from the record.
-        if line.class != Class::Incident {
-            recent::add(LogEvent::from(line));
-        }
+        recent::add_line(line);
     }
 }

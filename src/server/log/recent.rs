@@ -24,11 +24,11 @@ pub(crate) const LOG_ONLY: &str = "log_only";
 
 /// Events for the HTTP thread, which collects them every few seconds. If there are too many of a kind,
 /// its oldest are dropped.
-static LOGGED: LazyLock<[ArrayQueue<LogEvent>; QUEUED_KINDS]> =
+static LOGGED: LazyLock<[ArrayQueue<LogEvent>; KINDS]> =
     LazyLock::new(|| std::array::from_fn(|_| ArrayQueue::new(EVENTS_OF_KIND)));
 
 pub(crate) const EVENTS_OF_KIND: usize = 200;
-pub(crate) const QUEUED_KINDS: usize = Kind::Outage as usize;
+pub(crate) const KINDS: usize = Kind::Routine as usize + 1;
 
 /// Events of one kind never push out those of another.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
@@ -41,8 +41,6 @@ pub(crate) enum Kind {
     Change,
     /// New topics, and changes of those that RocketMQ manages.
     Routine,
-    /// An incident has opened or closed. These events have no queue, because the record has them.
-    Outage,
 }
 
 /// One line of the log.
@@ -62,23 +60,6 @@ pub(crate) struct LogEvent {
     pub(crate) brokers: Vec<Name>,
     #[serde(skip)]
     pub(crate) sent_action: Option<SentAction>,
-}
-
-impl From<Line> for LogEvent {
-    fn from(line: Line) -> Self {
-        let kind = match line.class {
-            Class::Incident => Kind::Outage,
-            Class::Change => Kind::Change,
-            Class::Addition | Class::Routine => Kind::Routine,
-        };
-        let event = Self::new(line.time, line.message, line.fields(NAMES));
-        Self {
-            kind,
-            topics: line.topics,
-            brokers: line.brokers,
-            ..event
-        }
-    }
 }
 
 impl LogEvent {
@@ -105,6 +86,22 @@ pub(crate) fn take() -> impl Iterator<Item = LogEvent> {
 /// Adds an event that the log lacks, or has in other words.
 pub(crate) fn add(event: LogEvent) {
     LOGGED[event.kind as usize].force_push(event);
+}
+
+/// Adds a line of the monitor, unless it is about an incident. The status page reads those from the record.
+pub(super) fn add_line(line: Line) {
+    let kind = match line.class {
+        Class::Incident => return,
+        Class::Change => Kind::Change,
+        Class::Addition | Class::Routine => Kind::Routine,
+    };
+    let event = LogEvent::new(line.time, line.message, line.fields(NAMES));
+    add(LogEvent {
+        kind,
+        topics: line.topics,
+        brokers: line.brokers,
+        ..event
+    });
 }
 
 /// Keeps each event of the log until [`take`].

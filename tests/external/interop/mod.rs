@@ -20,6 +20,7 @@
 //! - the remedy for a read-only topic (`permission.rs`);
 //! - `status --probe` and `why --probe`, only if asked for (`broker_state.rs`, `replicas.rs`);
 //! - masters that freeze, only if asked for (`silent`);
+//! - the list of a night with 5,000 simulated brokers (`night.rs`);
 //! - a day in production, only if asked for (`day.rs`);
 //! - our server beside a Java one, with the same brokers (`twins.rs`, only in the full matrix);
 //! - failover by Java's controller and by DLedger (`controller.rs`, only in the full matrix);
@@ -59,6 +60,7 @@ pub(crate) mod languages;
 mod like;
 mod masters;
 pub(crate) mod network;
+mod night;
 pub(crate) mod page;
 pub(crate) mod peers;
 mod permission;
@@ -123,6 +125,12 @@ fn loadgen_models_a_cluster_of_javas() {
 #[ignore = "java, extra: runs real brokers and clients"]
 fn a_slave_stays_and_stands_in() {
     with_peers(standby::run);
+}
+
+#[test]
+#[ignore = "java, extra: waits for a real broker to expire, beside 5,000 simulated ones"]
+fn a_night_is_told_by_the_first_screen_of_the_list() {
+    with_own_thread(V5_3_3, night::run);
 }
 
 #[test]

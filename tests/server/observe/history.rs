@@ -1,7 +1,5 @@
 //! The history of the routes, in the log and among the events of the page.
 
-use serde_json::{Value, json};
-
 use super::cluster::{deletion, master, registration, registration_with, send, wait_for_missing};
 use super::site::Site;
 use testkit::harness::Server;
@@ -15,16 +13,6 @@ fn story(server: &Server, topic: &str) -> Vec<String> {
     let words = lines.map(|line| line.split_whitespace().skip(2));
     let words = words.map(|words| words.filter(|word| !word.starts_with("at=")));
     Vec::from_iter(words.map(|words| Vec::from_iter(words).join(" ")))
-}
-
-fn events_of(site: &Site, topic: &str) -> Vec<Value> {
-    let mut events = site.json("/status")["events"].as_array().unwrap().clone();
-    events.retain(|it| {
-        it["topics"]
-            .as_array()
-            .is_some_and(|all| all.contains(&json!(topic)))
-    });
-    events
 }
 
 #[test]
@@ -108,10 +96,13 @@ fn outage_stays_in_the_log_and_on_the_page_and_its_end_is_logged_after_a_restart
         assert_eq!(busy.ask(&request).code, 0);
     }
     site.server.wait_for_log(&["topics added", "new1199"]);
-    let events = events_of(&site, "invoices");
-    assert_eq!(events.len(), 1, "{events:?}");
-    assert_eq!(events[0]["message"], "topics lost their route");
-    assert_eq!(events[0]["brokers"], json!(["only"]));
+    let events = site.json("/status")["events"].to_string();
+    assert!(!events.contains("lost their route"), "{events}");
+    let list = site.json("/incidents?search=invoices");
+    assert_eq!(list["total"], 1, "{list}");
+    let text =
+        "only (only-0.example:10911) is missing; 1 topic had queues there, and 1 was unwritable";
+    assert_eq!(list["incidents"][0]["text"], text);
     let lost = "topics lost their route topics=\"invoices\" broker=\"only\" why=\"the broker has left: its connection closed\"";
     assert_eq!(story(&site.server, "invoices"), [lost]);
 

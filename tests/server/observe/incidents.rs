@@ -152,7 +152,7 @@ fn each_of_1014_dead_brokers_among_5000_has_two_lines_and_its_incident_after_a_r
         );
         assert_eq!(
             codes(&site.json(&format!("/why?topic=t-{group}-1"))),
-            ["UNKNOWN", "TOPIC_LOST"]
+            ["UNKNOWN", "TOPIC_LOST", "BROKER_MISSING"]
         );
     }
     assert_eq!(codes(&site.json("/brokers?name=b1014")), ["UNKNOWN"]);

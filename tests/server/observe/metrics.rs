@@ -375,14 +375,12 @@ fn each_audit_line_behind_a_blocked_stderr_is_written_or_counted() {
         peer.send(&changes.concat().repeat(BATCH / 2));
         peer.answers(BATCH);
     }
-    site.json_when("/status", |status| {
-        status["events"].to_string().contains("LOG_LINES_DROPPED")
-    });
+    site.json_when("/incidents?search=LOG_LINES_DROPPED", |it| it["total"] == 1);
     assert!(site.get("/status").1.contains("log lines were dropped"));
 
     let (sender, unblocked) = mpsc::channel();
     std::thread::spawn(move || lines.try_for_each(|line| sender.send(line)));
-    // Lines about health checks share the queue, so they can be among the dropped ones. The status page has them all.
+    // Lines about health checks share the queue, so they can be among the dropped ones. The pages tell their number.
     wait_until("each line is written or counted", TEST_TIMEOUT, || {
         log.extend(unblocked.try_iter());
         let is_wanted = |line: &&String| line.contains("change made") || line.contains(" at=");
@@ -391,9 +389,11 @@ fn each_audit_line_behind_a_blocked_stderr_is_written_or_counted() {
             .iter()
             .filter_map(|line| line.split_once("could not be written count="));
         let dropped: usize = counts.map(|it| it.1.parse::<usize>().unwrap()).sum();
-        let status = site.json("/status");
-        let events = status["events"].as_array().unwrap();
-        let checks = events.iter().filter(|it| it["kind"] == "outage").count();
+        let list = site.json("/incidents");
+        let rows = list["incidents"].as_array().unwrap().iter();
+        let is_ready = site.get("/readyz").0 == 200;
+        let are_closed = rows.map(|it| !it["ended"].is_null()).chain([is_ready]);
+        let checks: usize = are_closed.map(|it| 1 + usize::from(it)).sum();
         let metric = site.metric("rocketmq_nameserver_log_lines_dropped_total", &[]);
         dropped > 0 && metric as usize == dropped && written + dropped == LINES + checks
     });

@@ -14,6 +14,7 @@ mod history;
 mod http;
 mod incidents;
 mod lag;
+mod list;
 mod log;
 mod metrics;
 mod operator;

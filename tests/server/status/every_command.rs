@@ -26,6 +26,7 @@ fn rows() -> impl Iterator<Item = Row> {
     [
         ("health", "", [0, 1, 1], true),
         ("status", "", [0, 2, 255], true),
+        ("incidents", "", [0, 2, 255], true),
         ("why", "t", [0, 2, 255], true),
         ("diff", "OWN", [0, 2, 255], true),
         ("drain", "ba", [0, 2, 255], false),

@@ -320,6 +320,7 @@ impl Scene {
         };
         let sources = Sources {
             incidents: history::of_subject(&self.server.monitor.record, Kind::Topic, topic),
+            broker_incidents: Vec::new(),
             actions: self.actions.clone(),
             clients: Report::new([], 0),
             hides_senders: false,

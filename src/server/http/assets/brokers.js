@@ -2,9 +2,10 @@
 /** @import { Broker } from "./json.d.ts" */
 /** @import { Layout, Load } from "./tables.js" */
 import { address, ago, field, heading, link, make, name, narrowNote, note, section, tag, timed } from "./dom.js";
-import { eventSection, incidentSection } from "./events.js";
+import { eventSection } from "./events.js";
 import { markTags, selectedFindings, toneOf } from "./findings.js";
 import { clock, duration, fullTime, role, since } from "./formats.js";
+import { incidentSection } from "./incidents.js";
 import { countTexts, filterOf, table } from "./tables.js";
 import { TOPICS } from "./topics.js";
 

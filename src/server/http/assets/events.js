@@ -1,21 +1,16 @@
-/* The last events beside each view, and the incidents and events of one topic or broker in its own view. */
+/* The last events beside each view, and the events of one topic or broker in its own view. */
 /** @import { Content } from "./dom.js" */
-/** @import { Incident, LogEvent } from "./json.d.ts" */
-import { $, address, link, make, section, timed } from "./dom.js";
-import { clock, duration, fullTime, number, role } from "./formats.js";
+/** @import { LogEvent } from "./json.d.ts" */
+import { $, address, link, make } from "./dom.js";
+import { clock, count, fullTime, number, role } from "./formats.js";
 import { show } from "./patch.js";
-import { limitOf } from "./place.js";
-import { footer } from "./tables.js";
+import { listSection } from "./tables.js";
 
 /** Events of one kind within this time are one entry: a cold start registers thousands of brokers. */
 const GROUP_MS = 10_000;
 const GROUPS = 60, LINES_OF_GROUP = 3;
 /** The server drops older events of a kind. */
 const KEPT_EVENTS = 200;
-/** A shorter incident has its length in seconds, as in the log. */
-const EXACT_SECONDS = 600;
-/** The view of a topic or broker begins with so many incidents, and as many events. */
-const OWN_ITEMS = 5;
 
 /** @param {LogEvent[]} events Newest first. */
 export function showEvents(events) {
@@ -25,44 +20,14 @@ export function showEvents(events) {
     const ofKind = byKind.get(group[0].kind) ?? [];
     return ofKind.length >= KEPT_EVENTS && group.includes(ofKind[ofKind.length - 1]);
   };
-  const shown = grouped(events).filter((group, index) => index < GROUPS || group[0].kind === "outage");
-  show($("events"), shown.map(group => groupItem(group, isCut(group))));
+  show($("events"), grouped(events).slice(0, GROUPS).map(group => groupItem(group, isCut(group))));
 }
 
-/**
- * @template Item
- * @param {string} id
- * @param {string} title
- * @param {Item[]} items
- * @param {(item: Item) => Element} draw
- * @param {string} empty
- */
-function listSection(id, title, items, draw, empty) {
-  const shown = items.slice(0, limitOf(id, OWN_ITEMS));
-  return section(id, title, shown.length > 0 && make("ol", { class: "events" }, shown.map(draw)),
-    (shown.length === 0 || items.length > OWN_ITEMS) && footer(id, shown.length, { total: items.length }, empty));
-}
-
-/** Leaves out the events of incidents, which have their own section. @param {LogEvent[]} events */
+/** @param {LogEvent[]} events */
 export function eventSection(events) {
-  const item = (/** @type {LogEvent} */ event) => make("li", { "data-key": `${event.time} ${event.message}` },
+  const item = (/** @type {LogEvent} */ event) => make("li", { "data-key": `${event.time} ${event.message}`, tabindex: "-1" },
     make("time", {}, fullTime(event.time)), make("span", { class: event.isWarning && "bad" }, event.message), make("p", {}, describe(event)));
-  return listSection("own-events", "Events", events.filter(event => event.kind !== "outage"), item,
-    "None among the server's last events, apart from its incidents. The log has the older ones.");
-}
-
-/** @param {Incident[]} incidents */
-export const incidentSection = (incidents = []) => listSection("incidents", "Incidents", incidents, incidentItem, "None within a day");
-
-/** @param {Incident} incident */
-function incidentItem({ code, isProblem, why, began, ended, mayBeLonger, brokerName, brokerAddr, count }) {
-  const seconds = Math.round(((ended ?? Date.now()) - began) / 1000);
-  const length = `${mayBeLonger ? "at least " : ""}${seconds < EXACT_SECONDS ? `${Math.max(seconds, 0)} s` : duration(seconds)}`;
-  const place = address(brokerAddr) ?? (brokerName && link("broker", brokerName));
-  return make("li", { "data-key": `${began} ${code} ${brokerAddr}` }, make("time", {}, fullTime(began)),
-    make("span", { class: ended == null && (isProblem ? "bad" : "warn") }, code,
-      ended == null ? timed(`, open for ${length}`, `, open at ${clock(Date.now())}`) : `, for ${length}`),
-    make("p", {}, place && [place, ": "], why, count != null && ` (${number(count)} counted)`));
+  return listSection("own-events", "Events", events, item, "None among the server's last events. The log has the older ones.");
 }
 
 /** @param {LogEvent[]} events */
@@ -72,7 +37,7 @@ function grouped(events) {
   /** @type {Map<string, LogEvent[]>} */
   const open = new Map();
   for (const event of events) {
-    const kind = JSON.stringify([event.message, event.fields.reason, event.fields.request, event.fields.check]);
+    const kind = JSON.stringify([event.message, event.fields.reason, event.fields.request]);
     let group = open.get(kind);
     if (!group || group[group.length - 1].time - event.time >= GROUP_MS) {
       group = [];
@@ -91,23 +56,21 @@ function groupItem(group, isCut) {
     make("time", { title: fullTime(first.time) }, clock(first.time)),
     make("span", { class: first.isWarning && "bad" }, first.message),
     group.slice(0, LINES_OF_GROUP).map(event => make("p", {}, describe(event))),
-    more > 0 && make("p", {}, `and ${isCut ? "at least " : ""}${number(more)} more`));
+    more > 0 && make("p", {}, `and ${isCut ? "at least " : ""}${count(more, "more event")}`));
 }
 
 /** @param {LogEvent} event */
 function describeSubjects({ fields, brokers = [] }) {
   const topics = [fields.topics, fields.unnamed && `${number(Number(fields.unnamed))} whose names are left out`].filter(Boolean);
-  const queues = [fields.old, fields.new].filter(Boolean).join(" → ");
-  const detail = fields.why ?? (fields.outage ? `after ${fields.outage}` : fields.count ?? queues);
+  const detail = fields.why ?? [fields.old, fields.new].filter(Boolean).join(" → ");
   const subjects = [topics.join(", and "), brokers.length > 0 && [topics.length > 0 && " at ", brokers.length > 1 ? fields.broker : link("broker", brokers[0])]];
-  const hasSubjects = topics.length + brokers.length > 0;
-  return [fields.check, fields.check && hasSubjects && " ", subjects, detail && [(fields.check || hasSubjects) && ": ", detail]];
+  return [subjects, detail && [topics.length + brokers.length > 0 && ": ", detail]];
 }
 
 /** @type {(event: LogEvent) => Content} */
 function describe(event) {
   const { message, fields } = event;
-  if (message.startsWith("topics ") || event.kind === "outage") return describeSubjects(event);
+  if (message.startsWith("topics ")) return describeSubjects(event);
   const broker = () => [link("broker", fields.broker), ` (${role(fields.id)}) at `, address(fields.addr), ` in ${fields.cluster}`];
   const sender = fields.account ? `${fields.peer} (account ${fields.account})` : fields.peer;
   switch (message) {

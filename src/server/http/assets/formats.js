@@ -2,8 +2,6 @@
 
 const WHOLE = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact" });
-/** @type {[unit: string, seconds: number][]} */
-const UNITS = [["day", 86400], ["h", 3600], ["min", 60]];
 
 /** @param {number} value */
 export const number = value => WHOLE.format(value);
@@ -20,8 +18,11 @@ export const role = id => Number(id) === 0 ? "master" : `slave ${id}`;
 /** Every time is in UTC, as in the log and in the server's sentences. @param {number} time */
 export const fullTime = time => `${new Date(time).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 
-/** @param {number} time */
-export const clock = time => fullTime(time).slice(11);
+/** It has the date unless that is today's. @param {number} time */
+export function clock(time) {
+  const text = fullTime(time), today = fullTime(Date.now()).slice(0, 11);
+  return text.startsWith(today) ? text.slice(today.length) : text;
+}
 
 /**
  * A low rate keeps its decimals, so that a few requests a minute do not look like none.
@@ -32,11 +33,12 @@ export function rate(perSecond) {
   return perSecond === 0 || perSecond >= 10 ? number(perSecond) : perSecond.toFixed(perSecond >= 1 ? 1 : 2);
 }
 
-/** @param {number} seconds */
+/** From an hour on, it has two units. @param {number} seconds */
 export function duration(seconds) {
-  const [unit, size] = UNITS.find(([, size]) => seconds >= size) ?? ["s", 1];
-  const amount = Math.max(Math.floor(seconds / size), 0);
-  return `${amount} ${unit}${unit === "day" && amount > 1 ? "s" : ""}`;
+  const minutes = Math.floor(seconds / 60), hours = Math.floor(minutes / 60), days = Math.floor(hours / 24);
+  if (days > 0) return `${count(days, "day")} ${hours % 24} h`;
+  if (hours > 0) return `${hours} h ${minutes % 60} min`;
+  return minutes > 0 ? `${minutes} min` : `${Math.max(Math.floor(seconds), 0)} s`;
 }
 
 /** @param {number} time */

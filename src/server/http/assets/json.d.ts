@@ -60,15 +60,49 @@ export interface LogEvent {
   brokers?: string[];
 }
 
-export interface Incident {
+export interface Span {
+  began: number;
+  ended: number | null;
+  mayBeLonger?: boolean;
+}
+
+export interface Incidents extends Table {
+  time: number;
+  completeSince: number;
+  gaps: { began: number; ended: number; why: string }[];
+  incidents: Cause[];
+}
+
+/** A row of `/incidents`. */
+export interface Cause extends Span {
+  id: string;
+  class: Severity | "planned";
+  codes: string[];
+  text: string;
+  brokers: number;
+  topics: number;
+  unwritableTopics: number;
+  affectedBrokers: AffectedBroker[];
+  affectedTopics: AffectedTopic[];
+}
+
+export interface AffectedBroker extends Span {
+  brokerName: string;
+  brokerAddr?: string;
+}
+
+export interface AffectedTopic {
+  topic: string;
+  wasUnwritable: boolean;
+}
+
+export interface Incident extends Span {
   code: string;
   isProblem: boolean;
   why: string;
   brokerName?: string;
   brokerAddr?: string;
-  began: number;
-  ended: number | null;
-  mayBeLonger: boolean;
+  isOfBroker?: boolean;
   count?: number;
 }
 
@@ -211,6 +245,7 @@ export interface Pages {
   "status": Status;
   "brokers": Table & { brokers: Broker[]; incidents?: Incident[] };
   "topics": Table & { topics: Topic[] };
+  "incidents": Incidents;
   "why": Why;
   "clients": Table & { clients: Client[] };
   "readers": Table & { readers: Reader[] };

@@ -6,7 +6,7 @@ import { hashOf, isCheck, parse } from "./address.js";
 import { $, make } from "./dom.js";
 import { showEvents } from "./events.js";
 import { show } from "./patch.js";
-import { hasPlace, limitOf, restorePlace, savePlace, scrollToView, setLimit } from "./place.js";
+import { focusRow, hasPlace, limitOf, restorePlace, savePlace, scrollToView, setLimit } from "./place.js";
 import { RequestError, get, sentenceOf } from "./requests.js";
 import { showSilence, showState, showStatus } from "./summary.js";
 import { VIEWS } from "./views.js";
@@ -37,6 +37,8 @@ let loading;
 let shouldRestorePlace = hasPlace();
 /** A tab or filter must not move away under the pointer. */
 let wasToolClicked = false;
+/** The row that gets the focus once the view is loaded. @type {{ control: Element, list: Element, index: number } | undefined} */
+let nextFocus;
 let isRefreshing = false, refreshTimer = 0;
 
 /** @returns {Address} */
@@ -130,6 +132,14 @@ async function loadView(delayMs = 0) {
   showAge();
   if (shouldRestorePlace) restorePlace();
   shouldRestorePlace = false;
+  moveFocus();
+}
+
+/** Leaves the focus alone if the user has moved it meanwhile. */
+function moveFocus() {
+  const focused = document.activeElement;
+  if (nextFocus && (focused === nextFocus.control || focused === document.body)) focusRow(nextFocus.list, nextFocus.index);
+  nextFocus = undefined;
 }
 
 /** Never waits for the view, so that a slow list cannot hold back the verdict. */
@@ -189,14 +199,20 @@ addEventListener("click", ({ target, ctrlKey, metaKey, shiftKey }) => {
   const control = target instanceof Element && target.closest("a[href^='#'], button");
   if (control instanceof HTMLButtonElement) {
     setLimit(control.dataset.table ?? "", Number(control.value));
+    nextFocus = { control, list: control.parentElement?.parentElement ?? $("view"), index: Number(control.dataset.shown) };
     beginLoading();
     loadView();
   } else if (control instanceof HTMLAnchorElement && !(ctrlKey || metaKey || shiftKey)) {
     const isTool = control.closest("nav") != null;
     if (isShown()) savePlace(control);
+    nextFocus = control.matches(".show") ? { control, list: $("view"), index: 0 } : undefined;
     // A link to the present address causes no other event.
-    if (control.hash !== location.hash) wasToolClicked = isTool;
-    else if (!isTool) scrollToView();
+    if (control.hash !== location.hash) {
+      wasToolClicked = isTool;
+    } else if (!isTool) {
+      scrollToView();
+      moveFocus();
+    }
   }
 });
 

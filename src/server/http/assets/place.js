@@ -47,3 +47,12 @@ export function scrollToView() {
   const top = topOf($("tables"));
   if (top < 0 || top > innerHeight / 2) $("tables").scrollIntoView();
 }
+
+/**
+ * Lets the keyboard go on at a row, after a control that has disappeared or that is far away.
+ * @type {(list: Element, index: number) => void}
+ */
+export function focusRow(list, index) {
+  const row = list.querySelectorAll("tbody tr, .events li")[index];
+  if (row instanceof HTMLElement) row.focus({ preventScroll: true });
+}

@@ -4,8 +4,12 @@
 /** @import { Pages, Status, Table } from "./json.d.ts" */
 /** @import { Query } from "./requests.js" */
 import { isCheck } from "./address.js";
-import { make } from "./dom.js";
+import { make, section } from "./dom.js";
 import { number, shortNumber } from "./formats.js";
+import { limitOf } from "./place.js";
+
+/** The view of a topic or broker begins with so many incidents, and as many events. */
+const OWN_ITEMS = 5;
 
 /**
  * @typedef {object} Sources
@@ -42,12 +46,26 @@ import { number, shortNumber } from "./formats.js";
  * @param {string} empty What it means if there is no row.
  */
 export function table({ id, columns, key, tone }, rows, page, empty) {
-  const line = (/** @type {Row} */ row) => make("tr", { class: tone?.(row), "data-key": JSON.stringify(key(row)) },
+  const line = (/** @type {Row} */ row) => make("tr", { class: tone?.(row), "data-key": JSON.stringify(key(row)), tabindex: "-1" },
     columns.map(([, cell, classes]) => make("td", { class: classes }, cell(row))));
   const titles = make("tr", {}, columns.map(([title, , classes]) => make("th", { class: classes }, title)));
   return make("div", { "data-key": id },
     rows.length > 0 && make("table", { "data-table": id }, make("thead", {}, titles), make("tbody", {}, rows.map(line))),
     footer(id, rows.length, page, empty));
+}
+
+/**
+ * @template Item
+ * @param {string} id
+ * @param {string} title
+ * @param {Item[]} items
+ * @param {(item: Item) => Element} draw
+ * @param {string} empty
+ */
+export function listSection(id, title, items, draw, empty) {
+  const shown = items.slice(0, limitOf(id, OWN_ITEMS));
+  return section(id, title, shown.length > 0 && make("ol", { class: "events" }, shown.map(draw)),
+    (shown.length === 0 || items.length > OWN_ITEMS) && footer(id, shown.length, { total: items.length }, empty));
 }
 
 /** @type {(id: string, shown: number, page: Table, empty: string) => Element} */
@@ -56,7 +74,7 @@ export function footer(id, shown, { total, isEstimate }, empty) {
   return make("div", { class: "more", "data-key": "footer" },
     total > 0 ? make("span", { class: "quiet" }, `${number(shown)} of ${isEstimate ? "at least " : ""}${number(total)}`)
       : !isEstimate && make("span", { class: "quiet" }, empty),
-    total > shown && make("button", { "data-table": id, value: String(4 * shown) }, "Show more"),
+    total > shown && make("button", { "data-table": id, "data-shown": String(shown), value: String(4 * shown) }, "Show more"),
     isEstimate && make("span", { class: "warn" }, `This list is incomplete, because the server's statistics were full. ${estimate}`));
 }
 

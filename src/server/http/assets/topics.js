@@ -3,9 +3,10 @@
 /** @import { Layout, Load } from "./tables.js" */
 import { LAST_REQUEST, READERS, REQUESTS, clientLink } from "./clients.js";
 import { address, field, heading, joined, link, make, name, note, section, tag } from "./dom.js";
-import { eventSection, incidentSection } from "./events.js";
+import { eventSection } from "./events.js";
 import { findingList, markTags, selectedFindings, toneOf } from "./findings.js";
 import { clock, number, quoted, role } from "./formats.js";
+import { incidentSection } from "./incidents.js";
 import { countTexts, filterOf, table } from "./tables.js";
 
 const PERM_READ = 4;

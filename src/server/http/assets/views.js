@@ -5,6 +5,7 @@ import { broker, brokers } from "./brokers.js";
 import { client, clients } from "./clients.js";
 import { controller } from "./controller.js";
 import { make, name, note } from "./dom.js";
+import { incident, incidents } from "./incidents.js";
 import { table } from "./tables.js";
 import { topic, topics } from "./topics.js";
 
@@ -71,6 +72,7 @@ export const VIEWS = {
       asked: "Requested, but absent",
     },
   },
+  incidents: { load: incidents },
   clients: { load: clients, filters: { "": "All", client: "Applications", broker: "Brokers" } },
   controller: {
     load: controller, hasChecks: true, refusals: { ...NO_SUCH_CHECK, 404: "This server runs no controller." },
@@ -80,5 +82,6 @@ export const VIEWS = {
   settings: { load: settings },
   broker: { load: broker, list: "brokers" },
   topic: { load: topic, list: "topics", refusals: { 400: "This name is too long for a topic." } },
+  incident: { load: incident, list: "incidents" },
   client: { load: client, list: "clients", refusals: { 400: "A client is named by its IP address without a port, as in #client/10.0.0.7." } },
 };

@@ -14,6 +14,9 @@ use testkit::ports::free_ports;
 use testkit::request::Request;
 use testkit::requests::{BROKER, put_kv, route};
 
+/// The index of the row that has the keyboard's focus.
+const FOCUSED_ROW: &str = "document.activeElement.sectionRowIndex";
+
 /// A name that breaks out of elements, attributes and addresses, if the page lets it.
 fn marked(name: &str) -> String {
     format!("{name}\"'><img src=x onerror=alert(1)>&amp;#/?%")
@@ -66,6 +69,18 @@ fn page_tells_a_low_rate_from_none() {
     browser.open(&site.url);
     let rates = "import('/formats.js').then(formats => [null, 0, 0.2, 2.5, 1234.5].map(formats.rate).join(' '))";
     assert_eq!(browser.evaluate(rates, ""), "– 0 0.20 2.5 1,235");
+}
+
+#[test]
+#[ignore = "tools: Chromium"]
+fn page_has_the_minutes_of_a_long_outage_and_the_date_of_an_old_one() {
+    let site = Site::start();
+    let browser = Browser::start();
+    browser.open(&site.url);
+    let texts = "import('/formats.js').then(({ clock, duration }) => \
+        [duration(6900), duration(3599), clock(0), clock(Date.now()).length].join())";
+    let expected = "1 h 55 min,59 min,1970-01-01 00:00:00 UTC,12";
+    assert_eq!(browser.evaluate(texts, ""), expected);
 }
 
 /// Java keeps the blank behind a value in a broker's properties file.
@@ -152,6 +167,7 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     expect(&browser, &["50 of 61", "its connection closed"]);
     browser.click("#view", "Show more");
     expect(&browser, &["61 of 61", &last]);
+    browser.wait_for_value(FOCUSED_ROW, 50);
     browser.search("b69\"'><");
     expect(&browser, &["1 of 1", &last]);
 
@@ -191,8 +207,17 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     assert!(time.starts_with("20") && time.ends_with(" UTC"), "{time}");
     assert_eq!(
         browser.evaluate("document.querySelectorAll('#view .events li').length", ""),
-        2
+        3
     );
+    expect(&browser, &[&format!("Its broker {}", marked("half"))]);
+    browser.click("#tools", "Incidents");
+    expect(
+        &browser,
+        &["61 brokers in", "are missing", "Not seen by this server"],
+    );
+    browser.click("#view tr.bad", "Show");
+    expect(&browser, &["50 of 61", &only, "was unwritable"]);
+    browser.wait_for_value(FOCUSED_ROW, 0);
     let open = |place: &str, parts: &[&str]| {
         browser.open(&format!("{}/#{place}", site.url));
         expect(&browser, parts);

@@ -9,11 +9,12 @@ use testkit::harness::target;
 const TABLET: (u32, u32) = (1024, 768);
 
 /// The name of each picture, the address of its view, and a text that the view has once it is loaded.
-const VIEWS_OF_OUTAGE: [[&str; 3]; 14] = [
+const VIEWS_OF_OUTAGE: [[&str; 3]; 15] = [
     ["outage", "", "missing for"],
     ["brokers", "brokers/problem", "50 of 340"],
     ["finding", "brokers/NO_MASTER", "50 of 90"],
     ["topics", "topics/problem", "lost at"],
+    ["incidents", "incidents", "250 brokers in east are missing"],
     ["asked", "topics/asked", "ordres-01"],
     ["clients", "clients", "JAVA"],
     ["kv", "kv", "payments"],
@@ -55,6 +56,10 @@ pub(super) fn views_fit_and_have_one_time_zone(fleet: &Fleet) {
         let times = r"document.body.innerText.match(/\d\d:\d\d:\d\d(?! UTC)/g)?.join() ?? ''";
         assert_eq!(browser.evaluate(times, ""), "", "{name}");
     }
+    fleet.open("incidents", &["250 brokers"]);
+    browser.click("#view tr.bad", "Show");
+    browser.wait_for("#tables:not([aria-busy]) #view", &["50 of 250"]);
+    take_pictures(browser, "incident");
     // The server has written the time of the sentence, and the page that of the incident.
     let view = fleet.open("topic/invoices-01-02", &["lost with broker"]);
     let began = browser.wait_for("#view time", &["UTC"]);
