@@ -43,12 +43,14 @@ fn stall_makes_no_broker_late_even_if_the_monitor_wakes_up_first() {
 
 #[test]
 fn stall_ends_no_outage_of_a_late_master() {
-    let mut server = with_short_timeout();
-    server.wait(7);
-    let lines = server.log.len();
-    server.stall(8000);
-    server.wait(1);
-    assert_eq!((server.log.len(), outage(&mut server)), (lines, (0, false)));
+    // After 6 seconds, the master becomes late just as the stall begins.
+    for seconds in [6, 7] {
+        let mut server = with_short_timeout();
+        server.wait(seconds);
+        server.stall(8000);
+        server.round();
+        assert_eq!((outage(&mut server), past(&server)), ((0, false), vec![]));
+    }
 }
 
 #[test]

@@ -18,6 +18,7 @@ use crate::diagnosis::lines::Class;
 use crate::diagnosis::writable::route_of;
 use crate::route::liveness::REGISTRATION_PERIOD_MS;
 use crate::route::silence::OVERDUE_MS;
+use crate::route::table::stall::STALL_MS;
 
 const TOLERANCE_MS: i64 = 1000;
 const OBSERVED_MS: i64 = 2000;
@@ -75,7 +76,9 @@ fn observe(world: &World, topic: usize, moments: &mut Vec<Moment>) {
         let is_late = master.is_some_and(|it| {
             let heard = time - it.live.silent_ms(now.mono_ms) as i64;
             let stalls = world.stalls.iter().filter(|it| it.0 >= heard.max(since));
-            let stalled_ms: i64 = stalls.map(|(began, ended)| ended - began).sum();
+            let stalled_ms: i64 = stalls
+                .map(|(began, ended)| ended - began - STALL_MS as i64)
+                .sum();
             time - heard - stalled_ms > it.late_ms() as i64
                 && (time - since > OVERDUE_MS as i64 || !it.is_unconfirmed())
         });

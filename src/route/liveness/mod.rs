@@ -159,6 +159,11 @@ impl Live {
         now_ms.saturating_sub(since_ms.unwrap_or(now_ms))
     }
 
+    pub(super) fn excuse(&self, stalled_ms: u64, now_ms: u64) {
+        let unexcused_ms = self.unexcused_ms(now_ms).saturating_sub(stalled_ms);
+        self.excused_until_ms.raise(now_ms - unexcused_ms);
+    }
+
     pub(super) fn is_heard_here(&self) -> bool {
         self.heard_here_ms.get().is_some()
     }
@@ -247,8 +252,6 @@ impl Live {
     /// Moves the last heartbeat forward by `late_ms`, but not beyond `now_ms`. During that time the
     /// machine stalled, and heartbeats could not be received.
     pub(crate) fn add_grace(&self, late_ms: u64, now_ms: u64) {
-        let unexcused_ms = self.unexcused_ms(now_ms).saturating_sub(late_ms);
-        self.excused_until_ms.raise(now_ms - unexcused_ms);
         let step =
             |last: u64| (last != DEAD).then(|| last.saturating_add(late_ms).min(now_ms).max(last));
         // A dead clock stays dead; nothing else can fail.

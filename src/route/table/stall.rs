@@ -125,6 +125,8 @@ impl Table {
         }
         for entry in self.next.live.iter() {
             entry.live.add_grace(new_ms, now.mono_ms);
+            // The health checks may have counted the first part already, and a late broker must stay late.
+            (entry.live).excuse(new_ms.saturating_sub(STALL_MS), now.mono_ms);
         }
         self.extend_grace_periods(new_ms);
         if new_ms >= REGISTRATION_PERIOD_MS {
