@@ -19,6 +19,8 @@ const QUERY_CONSUME_QUEUE: i32 = 321;
 const WHEEL_KEY: &str = "timerCongestNum";
 /// Holds the delayed messages and the retries of push consumers, with one queue for each delay level.
 const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
+/// Each timed message passes through its one queue.
+const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
 /// Holds the prepared messages of transactions, in one queue.
 const HALF_TOPIC: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
 const TRANSACTION_GROUP: &str = "CID_RMQ_SYS_TRANS";
@@ -36,7 +38,8 @@ pub(super) struct Status {
     pub(super) log_end: u64,
     /// Whether the broker is still indexing stored messages. Consumers cannot see those messages yet.
     pub(super) is_dispatching: bool,
-    /// Number of timed messages that wait to enter the timer wheel (`TimerMessageStore`).
+    /// Number of timed messages that wait to enter the timer wheel (`TimerMessageStore`). With timers in RocksDB,
+    /// none enters it, so this only grows.
     pub(super) before_wheel: u64,
     pub(super) in_wheel: u64,
     table: BTreeMap<String, String>,
@@ -80,9 +83,15 @@ pub(super) fn scheduled_messages(broker: &mut Client, status: &Status) -> io::Re
     Ok(unread(&stored, &next))
 }
 
+/// Whether the store still has a timed message, delivered or not.
+pub(super) fn has_stored_timers(broker: &mut Client) -> io::Result<bool> {
+    Ok(!offsets_of_queue(broker, TIMER_TOPIC, 0)?.is_empty())
+}
+
 /// Counts the messages in the timer wheel, without the checkpoints and acknowledgements of pop consumers if the
-/// broker can tell them apart.
-pub(super) fn timed_messages(broker: &mut Client, status: &Status) -> io::Result<u64> {
+/// broker can tell them apart. The count can drift, even below zero, so only its changes matter. With timers in
+/// RocksDB, a delivery does not lower it.
+pub(super) fn timed_messages(broker: &mut Client, status: &Status) -> io::Result<i128> {
     // A 4.x broker has no timer, and may leave an unknown request without a response.
     if !status.table.contains_key(WHEEL_KEY) {
         return Ok(0);
@@ -93,12 +102,10 @@ pub(super) fn timed_messages(broker: &mut Client, status: &Status) -> io::Result
             table::<_, Vec<_>>(body, "timingCount", |topic| {
                 let count = json::int64(topic.value.field("count")?).ok()??;
                 let is_pop = topic.key.starts_with(REVIVE_TOPIC_PREFIX);
-                Some(if is_pop { 0 } else { count.cast_unsigned() })
+                Some(if is_pop { 0 } else { i128::from(count) })
             })
         });
-        // A count can drift below zero. The caller only looks for changes, so the sum may wrap.
-        let total = counts.map(|counts| counts.into_iter().fold(0, u64::wrapping_add));
-        Ok(total.unwrap_or(status.in_wheel))
+        Ok(counts.map_or(status.in_wheel.into(), |counts| counts.into_iter().sum()))
     })
 }
 

@@ -299,6 +299,18 @@ fn drain_tells_deliveries_from_sends_and_awaits_pops() {
 }
 
 #[test]
+#[ignore = "java, extra: a broker delivers delayed messages for minutes"]
+fn drain_ends_during_ten_deliveries_a_second_but_not_during_as_many_sends() {
+    with_own_thread(V5_5_1, drain::leftovers::restart_during_deliveries);
+}
+
+#[test]
+#[ignore = "java, extra: a broker delivers timed messages for half a minute"]
+fn drain_names_timers_in_rocksdb() {
+    with_own_thread(V5_5_1, drain::leftovers::keep_timers_in_rocksdb);
+}
+
+#[test]
 #[ignore = "manual: needs Java and half a minute; CHOICE_SEED=2 makes other routes"]
 fn why_names_the_queues_that_a_real_producer_chooses() {
     with_ours(|_, peers, directory| drain::choice::run(newest(peers), directory));

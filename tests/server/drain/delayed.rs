@@ -1,15 +1,20 @@
 //! `drain --wait`, while the broker holds retries, delayed or timed messages, or open transactions.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use serde_json::{Value, json};
 
 use super::scene::{IDLE, STATS, Scene, State, TOPICS, respond};
+use super::several::add_master;
 use super::{assert_ended, run};
 use crate::views::register;
 use testkit::harness::Server;
 use testkit::mock::{listen, response};
 use testkit::requests::Broker;
+
+const RESTART: &str =
+    "--force --wait --ignore-group SCHEDULE_CONSUMER --client-poll 1ms --timeout 20s";
 
 const HOLDING: State = State {
     status: &[("scheduleMessageOffset_3", "4,6"), ("timerCongestNum", "1")],
@@ -175,6 +180,82 @@ fn deliveries_do_not_prolong_the_wait_for_a_restart_but_sends_do() {
         );
         assert_ended(&run(&line, &[&server]), code, &[]);
     }
+}
+
+#[test]
+fn deliveries_during_every_round_are_no_sends() {
+    // That many sends last for several rounds.
+    for sends in [0, 150] {
+        let (server, steps) = (Server::start(), Arc::new(AtomicU64::new(0)));
+        let requests = Arc::clone(&steps);
+        // Each request finds one more delivery, and one more send.
+        let master = listen(move |request, _| {
+            let step = requests.fetch_add(1, SeqCst);
+            let state = State {
+                log_end: step,
+                offsets: r#""orders@billing":{0:1000000,1:5}"#,
+                ..IDLE
+            };
+            let counts = json!({"timingCount": {"orders": {"count": 1_000_000 - step}}});
+            let stats = STATS.replace("30", &(30 + step + step.min(sends)).to_string());
+            Some(match request["code"].as_i64()? {
+                61 => response(request, 0, counts.to_string()),
+                202 if request["extFields"]["topic"] == "orders" => response(request, 0, stats),
+                _ => respond(request, &state),
+            })
+        });
+        let addr = &master.to_string();
+        let _broker = register(server.connect(), Broker { name: "ba", addr }, &TOPICS);
+        let ended = run(&format!("drain ba {RESTART}"), &[&server]);
+        assert_ended(&ended, 0, &[]);
+        assert!(steps.load(SeqCst) > sends, "{ended:?}");
+        assert_eq!(ended.stdout.contains("still grow: orders"), sends > 0);
+    }
+}
+
+#[test]
+fn retries_on_one_name_after_another_do_not_prolong_the_wait_for_a_restart() {
+    let server = Server::start();
+    let mut peer = server.connect();
+    // In each round, one of the two has a new retry.
+    for (name, phase) in [("ba", 0), ("bb", 1)] {
+        let rounds = AtomicU64::new(phase);
+        add_master(&mut peer, name, move |code| {
+            let step = u64::from(code == 43);
+            let retries = (rounds.fetch_add(step, SeqCst) + step) / 2;
+            let level = ("scheduleMessageOffset_3", &*format!("0,{retries}").leak());
+            State {
+                log_end: retries,
+                status: vec![level].leak(),
+                ..IDLE
+            }
+        });
+    }
+    let ended = run(&format!("drain ba,bb {RESTART}"), &[&server]);
+    assert_ended(&ended, 0, &["the brokers still hold"]);
+}
+
+#[test]
+fn first_round_names_timers_in_rocksdb() {
+    let scene = Scene::new(Server::start(), |_| State {
+        status: &[("timerOffsetBehind", "7")],
+        bodies: |code, _| (code == 26).then(|| "timerRocksDBEnable=true\n".to_owned()),
+        ..IDLE
+    });
+    let obstacle = "timed messages are in RocksDB (timerRocksDBEnable)";
+    assert_ended(
+        &scene.wait("--timeout 5s"),
+        3,
+        &[obstacle, "add --ignore-group"],
+    );
+    assert_eq!(scene.rounds.load(SeqCst), 1);
+    let ended = scene.wait("--client-poll 1ms --ignore-group SCHEDULE_CONSUMER");
+    assert_ended(
+        &ended,
+        0,
+        &[obstacle, "looks like a send", "so keep its store"],
+    );
+    assert!(!ended.stdout.contains("holds 7"), "{ended:?}");
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //!
 //! A message that arrives during a round may be missing from the backlog. So an empty backlog counts only if the
 //! broker has been *quiet* for a client poll, which means that its commit log has not grown. If the broker keeps
-//! its store, it is also quiet while it only delivers deferred messages.
+//! its store, it is also quiet while it only delivers deferred messages. Such a broker then stays quiet until a
+//! topic with producers grows, because the retries on many brokers never pause at the same time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -50,6 +51,23 @@ pub(super) struct Deferred {
     pub(super) messages: u64,
     /// Transactions that may be open.
     pub(super) transactions: u64,
+    /// Whether the broker has stored timed messages in RocksDB, where no request shows which are still due.
+    pub(super) has_uncounted_timers: bool,
+}
+
+/// The possible values of a number that cannot be read in one step.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bounds {
+    pub(super) least: i128,
+    pub(super) most: i128,
+}
+
+impl Bounds {
+    /// `None` if the number must have changed between the two readings.
+    fn intersect(self, other: Self) -> Option<Self> {
+        let (least, most) = (self.least.max(other.least), self.most.min(other.most));
+        (least <= most).then_some(Self { least, most })
+    }
 }
 
 /// A master's state in one round.
@@ -61,8 +79,8 @@ pub(super) struct Reading {
     pub(super) is_dispatching: bool,
     pub(super) deferred: Deferred,
     /// The messages that topics have ever received, plus the deferred ones. A send changes this number, and a
-    /// delivery does not. `None` if the broker has stored a message while they were counted.
-    pub(super) arrivals: Option<u64>,
+    /// delivery does not. `None` unless the store returns, and while queues lag behind the commit log.
+    pub(super) arrivals: Option<Bounds>,
     /// Has each topic of `offsets`.
     pub(super) stored: BTreeMap<String, Queues>,
     /// The topics that producers write to.
@@ -115,7 +133,7 @@ pub(super) enum State {
     NotQuiet,
     Deferred,
     Backlog,
-    /// A protected topic has messages and no reader. Waiting does not change that.
+    /// A protected topic has messages and no reader, or timers cannot be counted. Waiting does not change that.
     Blocked,
 }
 
@@ -162,8 +180,11 @@ impl<T: PartialEq> Steady<T> {
 pub(super) struct History {
     addr: String,
     log_end: Option<Steady<u64>>,
-    arrivals: Option<Steady<u64>>,
-    /// The queues at the time when `arrivals` last changed. Later messages are deliveries.
+    /// The values that fit all rounds since the number last changed.
+    arrivals: Option<Steady<Bounds>>,
+    /// Whether a broker that keeps its store has been quiet, and no producer has sent to it since.
+    stays_quiet: bool,
+    /// The queues at the time of the last send. Later messages are deliveries or retries.
     before_deliveries: BTreeMap<String, Queues>,
     /// The offsets of [`Reading::unused`]. They are skipped once they have not moved for a client poll, because
     /// the master may not know a member that still reads.
@@ -185,10 +206,15 @@ pub(super) fn decide(
 ) -> (Verdict, History) {
     let has_polled_since = |time| reading.began.checked_duration_since(time) >= Some(rules.poll);
     let (mut history, has_grown) = remember(earlier, reading);
-    let is_steady =
-        |it: &Option<Steady<u64>>| it.as_ref().is_some_and(|it| has_polled_since(it.since));
     let counts_arrivals = rules.keeps_store() && reading.arrivals.is_some();
-    let is_quiet = is_steady(&history.log_end) || counts_arrivals && is_steady(&history.arrivals);
+    let is_quiet = history.stays_quiet
+        || (history.log_end.as_ref()).is_some_and(|it| has_polled_since(it.since))
+        || counts_arrivals
+            && history
+                .arrivals
+                .as_ref()
+                .is_some_and(|it| has_polled_since(it.since));
+    history.stays_quiet = is_quiet && rules.keeps_store();
     let have_routes = has_polled_since(routes_at);
     if is_quiet {
         history.growing.clear();
@@ -212,7 +238,7 @@ pub(super) fn decide(
             continue;
         };
         // A steady stream of deliveries would never let a healthy group catch up.
-        let has_only_deliveries = counts_arrivals
+        let has_only_deliveries = (counts_arrivals || history.stays_quiet)
             && (history.before_deliveries.get(&read.topic))
                 .is_none_or(|queues| unread(queues, &read.next) == 0);
         let backlog = if !rules.awaits(&read.group) || has_only_deliveries {
@@ -241,10 +267,9 @@ pub(super) fn decide(
     let is_blocking = |topic: &String| {
         rules.protects(topic) && (state == State::Empty || !reading.subscribed.contains(topic))
     };
-    verdict.state = match reading.without_readers(is_skipped).keys().any(is_blocking) {
-        true => State::Blocked,
-        false => state,
-    };
+    let is_blocked = reading.without_readers(is_skipped).keys().any(is_blocking)
+        || !rules.keeps_store() && reading.deferred.has_uncounted_timers;
+    verdict.state = if is_blocked { State::Blocked } else { state };
     (verdict, history)
 }
 
@@ -255,34 +280,47 @@ fn remember(earlier: &History, reading: &Reading) -> (History, bool) {
     let earlier_log = earlier_log.filter(|_| is_same_master && !reading.is_dispatching);
     let earlier_arrivals = earlier.arrivals.as_ref().filter(|_| is_same_master);
     let is_log_idle = earlier_log.is_some_and(|it| it.value == reading.log_end);
-    let has_no_arrival = earlier_arrivals.is_some_and(|it| Some(it.value) == reading.arrivals);
-    let has_grown = earlier.log_end.is_some() && !is_log_idle && !has_no_arrival;
+    let same_arrivals = earlier_arrivals
+        .zip(reading.arrivals)
+        .and_then(|(earlier, new)| {
+            let (value, since) = (earlier.value.intersect(new)?, earlier.since);
+            Some(Steady { value, since })
+        });
+    let has_arrivals = earlier.log_end.is_some() && !is_log_idle && same_arrivals.is_none();
 
     let stored = reading.stored.iter();
     let received: Counts = stored
         .map(|(topic, queues)| (topic.clone(), received(queues)))
         .collect_tree();
-    let grown =
-        (earlier.received.iter()).filter(|(topic, count)| received.get(*topic) > Some(count));
+    let grown = (received.iter())
+        .filter(|(topic, count)| *count > earlier.received.get(*topic).unwrap_or(&0));
+    let grown: BTreeSet<_> = grown.map(|(topic, _)| topic.clone()).collect_tree();
+    let may_have_sends = has_arrivals && !grown.is_disjoint(&reading.produced);
+    let stays_quiet = earlier.stays_quiet && is_same_master && !may_have_sends;
+    let has_grown = has_arrivals && !stays_quiet;
     let unused = reading.offsets.iter().filter(|it| reading.is_unused(it));
     let mut unused = Vec::from_iter(unused.cloned());
     unused.sort();
     let history = History {
         addr: reading.addr.clone(),
         log_end: Some(Steady::next(earlier_log, reading.log_end, now)),
+        stays_quiet,
+        before_deliveries: match same_arrivals.is_some()
+            || stays_quiet
+            || reading.arrivals.is_none()
+        {
+            true => earlier.before_deliveries.clone(),
+            false => reading.stored.clone(),
+        },
         // A send changes the number for good, so two equal ones also cover the rounds between them.
         arrivals: match reading.arrivals {
-            Some(arrivals) => Some(Steady::next(earlier_arrivals, arrivals, now)),
+            Some(value) => same_arrivals.or(Some(Steady { value, since: now })),
             None => earlier_arrivals.cloned(),
-        },
-        before_deliveries: match reading.arrivals.is_some() && !has_no_arrival {
-            true => reading.stored.clone(),
-            false => earlier.before_deliveries.clone(),
         },
         unused: Some(Steady::next(earlier.unused.as_ref(), unused, now)),
         awaited_deferred: false,
         growing: match has_grown {
-            true => grown.map(|(topic, _)| topic.clone()).collect_tree(),
+            true => grown,
             false => earlier.growing.clone(),
         },
         received,
@@ -307,7 +345,9 @@ impl Verdict {
         let Deferred {
             messages,
             transactions,
+            has_uncounted_timers,
         } = &mut self.deferred;
+        *has_uncounted_timers |= other.deferred.has_uncounted_timers;
         *messages = messages.saturating_add(other.deferred.messages);
         *transactions = transactions.saturating_add(other.deferred.transactions);
         add_counts(&mut self.unread, other.unread);

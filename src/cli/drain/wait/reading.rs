@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Instant;
 
-use super::decision::{Deferred, Reading, Rules};
+use super::decision::{Bounds, Deferred, Reading, Rules};
 use crate::cli::drain::broker::{self, GET_ALL_CONSUMER_OFFSET, Progress, Queues, sum};
 use crate::cli::drain::deferred::{self, REVIVE_TOPIC_PREFIX, Status};
 use crate::cli::drain::dropped;
@@ -36,6 +36,10 @@ pub(super) fn read(master: &mut Master, rules: &Rules<'_>) -> io::Result<MasterS
     let (system_offsets, mut offsets) = read_offsets(client, rules)?;
     let status = Status::read(client)?;
     let scheduled = deferred::scheduled_messages(client, &status)?;
+    let mut held_before = None;
+    if rules.keeps_store() && !status.is_dispatching {
+        held_before = Some(i128::from(scheduled) + deferred::timed_messages(client, &status)?);
+    }
     let transactions = deferred::transactions(client, &system_offsets)?;
 
     // The list must be fresh, because the broker creates a topic for a group's first dead letter.
@@ -58,7 +62,7 @@ pub(super) fn read(master: &mut Master, rules: &Rules<'_>) -> io::Result<MasterS
     // A broker keeps the offsets of a deleted topic.
     offsets.retain(|read| stored.contains_key(&read.topic));
 
-    let mut delayed = vec![scheduled, status.before_wheel, status.in_wheel];
+    let mut delayed = vec![scheduled, status.in_wheel];
     let revive = topics
         .keys()
         .filter(|it| it.starts_with(REVIVE_TOPIC_PREFIX));
@@ -70,16 +74,19 @@ pub(super) fn read(master: &mut Master, rules: &Rules<'_>) -> io::Result<MasterS
             &system_offsets,
         )?);
     }
-    let mut arrivals = None;
-    if rules.keeps_store() && !status.is_dispatching && status.before_wheel == 0 {
-        let timed = deferred::timed_messages(client, &status)?;
-        let received = sum(stored.values().map(broker::received));
-        // The counts fit together only if the broker has stored nothing between them.
-        if Status::read(client)?.log_end == status.log_end {
-            arrivals = Some(sum([received, scheduled, transactions.received]).wrapping_add(timed));
-        }
-    }
+    let held_after = held_before.map(|_| count_held(client)).transpose()?;
     let settings = BrokerSettings::read(client)?;
+    let uses_rocksdb = settings.is_on("timerRocksDBEnable");
+    let before_wheel = if uses_rocksdb { 0 } else { status.before_wheel };
+    // The queues were read between the two counts, and a delivery may have come before or after that.
+    let arrivals = held_before.zip(held_after).map(|(before, after)| {
+        let received = stored.values().map(broker::received);
+        let received = i128::from(sum(received.chain([transactions.received])));
+        Bounds {
+            least: received + before.min(after),
+            most: received + before.max(after) + i128::from(before_wheel),
+        }
+    });
     let mut reading = Reading {
         addr: master.addr.clone(),
         began,
@@ -87,8 +94,9 @@ pub(super) fn read(master: &mut Master, rules: &Rules<'_>) -> io::Result<MasterS
         log_end: status.log_end,
         is_dispatching: status.is_dispatching,
         deferred: Deferred {
-            messages: sum(delayed),
+            messages: sum(delayed).saturating_add(before_wheel),
             transactions: transactions.unchecked,
+            has_uncounted_timers: uses_rocksdb && deferred::has_stored_timers(client)?,
         },
         arrivals,
         stored,
@@ -106,6 +114,13 @@ pub(super) fn read(master: &mut Master, rules: &Rules<'_>) -> io::Result<MasterS
         invisible: invisible(&settings),
         details_error,
     })
+}
+
+/// Counts the delayed and timed messages once more, for [`Reading::arrivals`].
+fn count_held(master: &mut Client) -> io::Result<i128> {
+    let status = Status::read(master)?;
+    let scheduled = deferred::scheduled_messages(master, &status)?;
+    Ok(i128::from(scheduled) + deferred::timed_messages(master, &status)?)
 }
 
 /// Returns the offsets of the broker's own groups, and those of applications.

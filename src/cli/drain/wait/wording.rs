@@ -9,6 +9,8 @@ use crate::cli::drain::{MAX_LISTED_NAMES, abbreviate, dropped, subject};
 use crate::diagnosis::phrases::count;
 
 const UNREAD: &str = "no consumer group has read these topics";
+const UNCOUNTED_TIMERS: &str = "timed messages are in RocksDB (timerRocksDBEnable), where this command cannot \
+    count their deliveries";
 const LATE_MESSAGES: &str = "messages still arrive after a client poll. They may be delayed ones, or come from \
     a producer that has old routes, or that ignores drains, as Go's gRPC client does behind a proxy in local mode";
 
@@ -57,18 +59,31 @@ impl Wording<'_> {
             self.obstacle()
                 .map(|obstacle| format!("warning: {obstacle}")),
         );
+        if verdict.deferred.has_uncounted_timers && self.rules.keeps_store() {
+            lines.push(format!(
+                "warning: {UNCOUNTED_TIMERS}. Each delivery looks like a send, so this wait ends only if they \
+                 pause for a client poll"
+            ));
+        }
         lines.extend(self.growing());
         lines.extend(verdict.has_late_messages.then(|| LATE_MESSAGES.to_owned()));
         lines
     }
 
-    /// Names the protected topics without a reader.
+    /// Names the protected topics without a reader, and the timers that cannot be counted.
     pub(super) fn obstacle(&self) -> Option<String> {
-        let topics = protected(&self.verdict.unread, self.rules)?;
-        Some(format!(
-            "{UNREAD}: {topics}. Consume them, or give them up with --accept TOPIC,... If the broker will \
-             return with its store, add --ignore-group {SCHEDULE_GROUP}"
-        ))
+        let unread = protected(&self.verdict.unread, self.rules).map(|topics| {
+            format!("{UNREAD}: {topics}. Consume them, or give them up with --accept TOPIC,...")
+        });
+        let has_timers = self.verdict.deferred.has_uncounted_timers && !self.rules.keeps_store();
+        let timers = has_timers.then(|| format!("{UNCOUNTED_TIMERS}."));
+        let parts = Vec::from_iter(timers.into_iter().chain(unread));
+        (!parts.is_empty()).then(|| {
+            format!(
+                "{} If the broker will return with its store, add --ignore-group {SCHEDULE_GROUP}",
+                parts.join(" Also, ")
+            )
+        })
     }
 
     /// The report after a successful wait.
@@ -102,7 +117,9 @@ impl Wording<'_> {
             let warn = |line| format!("warning: skipped, because {cause}: {line}");
             lines.extend(skipped.into_iter().map(warn));
         }
-        let deferred = self.deferred().map(|it| format!("{it}, so keep its store"));
+        let timers = (verdict.deferred.has_uncounted_timers).then(|| UNCOUNTED_TIMERS.to_owned());
+        let deferred = self.deferred().into_iter().chain(timers);
+        let deferred = deferred.map(|it| format!("{it}, so keep its store"));
         let ignored = backlog_lines(&verdict.ignored, |_| true)
             .into_iter()
             .chain(deferred);
@@ -128,6 +145,7 @@ impl Wording<'_> {
         let Deferred {
             messages,
             transactions,
+            ..
         } = self.verdict.deferred;
         let kinds = [
             (

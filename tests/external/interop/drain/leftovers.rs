@@ -180,3 +180,62 @@ pub(crate) fn restart_one(peers: &Peers, directory: &Path) {
     });
     scene.server.stop();
 }
+
+const KEEPING_STORE: &str = "only --force --ignore-group SCHEDULE_CONSUMER --client-poll 6s";
+
+/// Starts a broker that delivers ten delayed messages in each of the next `seconds`.
+fn start_deliveries(peers: &Peers, directory: &Path, seconds: u32, setting: &str) -> Scene {
+    let levels = Vec::from_iter((1..=seconds).map(|it| format!("{it}s"))).join(" ");
+    let levels = format!("messageDelayLevel={levels}");
+    // Each level has a thread, and each thread a buffer of this size.
+    let settings = [
+        &levels,
+        "maxMessageSize=65536",
+        "brokerFastFailureEnable=false",
+        setting,
+    ];
+    let mut scene = Scene::start(peers, directory, &["only"], &settings);
+    scene.ask("consume pulling pull");
+    scene.ask(&format!("steady only {seconds}"));
+    wait_for("the deliveries have begun", LIMIT, || {
+        (scene.received() >= 50).then_some(())
+    });
+    scene
+}
+
+pub(crate) fn restart_during_deliveries(peers: &Peers, directory: &Path) {
+    const SECONDS: u32 = 180;
+    let mut scene = start_deliveries(peers, directory, SECONDS, "timerWheelEnable=true");
+    step("restart: ten deliveries a second end the wait", || {
+        let before = scene.received();
+        let options = format!("{KEEPING_STORE} --timeout 40s");
+        scene.drain(&options, 0, "so keep its store");
+        assert!((before + 30..10 * SECONDS).contains(&scene.received()));
+    });
+    step("restart: as many sends do not", || {
+        scene.ask("flood only");
+        let options = format!("{KEEPING_STORE} --timeout 25s");
+        scene.drain(&options, 3, "these topics still grow: orders");
+        assert_eq!(scene.ask("stop"), [""; 0]);
+    });
+    scene.server.stop();
+}
+
+pub(crate) fn keep_timers_in_rocksdb(peers: &Peers, directory: &Path) {
+    let scene = start_deliveries(peers, directory, 20, "timerRocksDBEnable=true");
+    step(
+        "rocksdb: a restart waits for a pause of the deliveries",
+        || {
+            let options = format!("{KEEPING_STORE} --timeout 2m");
+            scene.drain(&options, 0, "Each delivery looks like a send");
+        },
+    );
+    step("rocksdb: the store must stay", || {
+        scene.drain(
+            "only --force --timeout 20s",
+            3,
+            "namesrv: timed messages are in RocksDB",
+        );
+    });
+    scene.server.stop();
+}

@@ -4,6 +4,7 @@ import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
@@ -11,6 +12,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.stream.IntStream;
 import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.PopCallback;
@@ -40,10 +42,12 @@ import org.apache.rocketmq.remoting.protocol.header.PopMessageRequestHeader;
  *   consume GROUP MODE     starts a consumer that pulls or pops
  *   stream                 sends by the route, until "stop"
  *   pin BROKER             sends a timed message to this broker every two seconds, until "stop"
+ *   flood BROKER           sends ten messages a second to this broker, until "stop"
  *   stop                   a line for each send that has failed
  *   open COUNT             opens transactions, and ends their producer before the commits
  *   recover                starts a producer that commits those transactions when a broker checks them
  *   timed BROKER COUNT     sends messages of which one is due every ten seconds
+ *   steady BROKER SECONDS  sends messages of which ten are due in each of the next seconds, half of them by delay level
  *   light BROKER QUEUE     sends a message that also goes to a light message queue
  *   pop BROKER ADDR GROUP  pops a message for eight seconds, and does not acknowledge it
  *   received               the number of different messages that the consumers have got
@@ -95,6 +99,7 @@ public final class Leftovers {
             case "consume" -> consume(words[1], words[2].equals("pop"));
             case "stream" -> repeat(50, producer::send);
             case "pin" -> repeat(2000, message -> sendTimed(message, words[1], 3600));
+            case "flood" -> repeat(100, message -> producer.send(message, new MessageQueue(topic, words[1], 0)));
             case "stop" -> {
                 sender.close();
                 return failures;
@@ -113,6 +118,7 @@ public final class Leftovers {
                     send(message -> sendTimed(message, words[1], seconds));
                 }
             }
+            case "steady" -> sendSteady(words[1], Integer.parseInt(words[2]));
             case "light" -> send(message -> {
                 MessageAccessor.putProperty(message, MessageConst.PROPERTY_INNER_MULTI_DISPATCH, words[2]);
                 return producer.send(message, new MessageQueue(topic, words[1], 0));
@@ -189,6 +195,26 @@ public final class Leftovers {
 
     private SendResult sendTimed(Message message, String broker, int seconds) throws Exception {
         message.setDelayTimeSec(seconds);
+        return producer.send(message, new MessageQueue(topic, broker, 0));
+    }
+
+    /** Sends on many threads, because one cannot stay ahead of the deliveries on a busy machine. */
+    private void sendSteady(String broker, int seconds) throws Exception {
+        long startMs = System.currentTimeMillis();
+        var sends = IntStream.range(0, 10 * seconds).<Callable<Void>>mapToObj(i -> () -> {
+            int delay = 1 + (int) Math.max(0, startMs + 100L * i - System.currentTimeMillis()) / 1000;
+            send(message -> i % 2 == 0 ? sendDelayed(message, broker, delay) : sendTimed(message, broker, delay));
+            return null;
+        });
+        try (var threads = Executors.newFixedThreadPool(32)) {
+            for (var result : threads.invokeAll(sends.toList())) {
+                result.get();
+            }
+        }
+    }
+
+    private SendResult sendDelayed(Message message, String broker, int level) throws Exception {
+        message.setDelayTimeLevel(level);
         return producer.send(message, new MessageQueue(topic, broker, 0));
     }
 

@@ -17,7 +17,7 @@ fn idle(now: Instant) -> Reading {
         log_end: 1000,
         is_dispatching: false,
         deferred: Deferred::default(),
-        arrivals: Some(10),
+        arrivals: between(10, 10),
         stored: BTreeMap::new(),
         produced: ["t".to_owned()].into(),
         valuable: BTreeSet::new(),
@@ -61,7 +61,25 @@ fn deliver(reading: &mut Reading, round: u64) {
 fn send(reading: &mut Reading, round: u64) {
     deliver(reading, round);
     read(reading, "g", 10 + round);
-    reading.arrivals = Some(10 + round);
+    reading.arrivals = between(10 + round, 10 + round);
+}
+
+fn between(least: u64, most: u64) -> Option<Bounds> {
+    let (least, most) = (least.into(), most.into());
+    Some(Bounds { least, most })
+}
+
+/// From the fourth round on, each has a new retry. An earlier one has reached its topic, and is still unread.
+fn retry(reading: &mut Reading, round: u64) {
+    let retries = round.saturating_sub(2);
+    reading.log_end += retries;
+    reading.arrivals = between(10 + retries, 10 + retries);
+    store(reading, "%RETRY%g", retries);
+    reading.offsets.push(Progress {
+        topic: "%RETRY%g".to_owned(),
+        group: "g".to_owned(),
+        next: [(0, 0)].into(),
+    });
 }
 
 /// `options` has the ignored groups, `accept`, `force` and `proxies`.
@@ -144,6 +162,40 @@ fn broker_that_keeps_its_store_may_deliver_but_not_receive() {
         }, &[NotQuiet; 4]),
         ("never a count", SCHEDULE_GROUP, |it, _| it.arrivals = None, SOON_EMPTY),
         ("new master", SCHEDULE_GROUP, |it, round| it.addr = round.min(1).to_string(), ONE_ROUND_LATER),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn deliveries_during_a_round_blur_the_count_but_hide_no_steady_producer() {
+    check(&[
+        ("deliveries", SCHEDULE_GROUP, |it, round| {
+            deliver(it, round);
+            it.arrivals = between(10 - round, 13 - round);
+        }, SOON_EMPTY),
+        ("producer", SCHEDULE_GROUP, |it, round| {
+            send(it, round);
+            it.arrivals = between(9 + 2 * round, 12 + 2 * round);
+        }, &[NotQuiet; 6]),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn quiet_broker_that_keeps_its_store_stays_so_until_a_producer_sends() {
+    check(&[
+        ("retries", SCHEDULE_GROUP, retry, &[NotQuiet, NotQuiet, Empty, Empty, Empty]),
+        ("store goes", "", retry, &[NotQuiet, NotQuiet, Empty, Backlog]),
+        ("deliveries", SCHEDULE_GROUP, deliver, &[NotQuiet, NotQuiet, Empty, Empty]),
+        ("late send", SCHEDULE_GROUP, |it, round| send(it, u64::from(round > 2)),
+            &[NotQuiet, NotQuiet, Empty, NotQuiet, NotQuiet, Empty]),
+        ("new topic", SCHEDULE_GROUP, |it, round| if round > 2 {
+            (it.log_end, it.arrivals) = (1001, between(11, 11));
+            store(it, "new", 1);
+            it.produced.insert("new".to_owned());
+        }, &[NotQuiet, NotQuiet, Empty, NotQuiet]),
+        ("new master", SCHEDULE_GROUP, |it, round| it.addr = (round > 2).to_string(),
+            &[NotQuiet, NotQuiet, Empty, NotQuiet]),
     ]);
 }
 
