@@ -235,3 +235,49 @@ fn status_has_one_line_for_all_drains_after_its_problems() {
     );
     assert_eq!(ended.stdout.matches("its queues are read-only").count(), 1);
 }
+
+#[test]
+#[ignore = "heavy, extra: 5,000 brokers"]
+fn rack_among_5000_brokers_in_100_clusters_needs_no_force() {
+    let site = Site::start();
+    let (server, mut peer) = (&[&site.server], site.server.connect());
+    let in_rack = |group: usize| group % 20 == 1;
+    for group in 0..2500 {
+        let (name, cluster) = (&format!("b{group}"), group / 25);
+        let mut topics = Vec::from_iter((0..20).map(|it| format!("t{cluster}-{it}")));
+        topics.push(format!("fifo{cluster}"));
+        topics.extend(in_rack(group).then(|| format!("own{group}")));
+        let topics = Vec::from_iter(topics.iter().map(String::as_str));
+        for id in 0..2 {
+            let addr = match in_rack(group) && id == 0 {
+                true => listen(|request, _| Some(respond(request, &IDLE))).to_string(),
+                false => format!("{name}-{id}.invalid:10911"),
+            };
+            let request = (master(name, &topics).set("brokerAddr", &addr))
+                .set("brokerId", &id.to_string())
+                .set("clusterName", &format!("c{cluster}"))
+                .with("heartbeatTimeoutMillis", "3600000");
+            assert_eq!(
+                peer.ask(&in_zone(request, &format!("rack-{}", group % 20)))
+                    .code,
+                0
+            );
+        }
+    }
+    let found = site.json("/brokers?search=rack-1&health=all&limit=10000");
+    let mut rack = Vec::from_iter(found["brokers"].as_array().unwrap());
+    rack.retain(|it| it["zoneName"] == "rack-1" && it["brokerId"] == 0);
+    let rack = Vec::from_iter(rack.iter().map(|it| it["brokerName"].as_str().unwrap()));
+    assert_eq!(rack.len(), 125);
+
+    let refused = run(&format!("drain {} {RESTART}", rack.join(",")), server);
+    assert_ended(
+        &refused,
+        1,
+        &["on b1: own1\n", "on b2481: own2481\n", ": fifo99\n"],
+    );
+    assert!(!refused.stderr.contains("zone"), "{refused:?}");
+    let drained = run_printed(&refused, "these topics, run:");
+    assert_ended(&drained, 0, &["and 122 more has stored no new message"]);
+    assert_ended(&run(&format!("undrain {}", rack.join(",")), server), 0, &[]);
+}

@@ -223,6 +223,10 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
         expect(&browser, parts);
     };
     open(
+        &format!("brokers?{}", escaped(&marked("zone"))),
+        &["50 of 63", &format!("zone {}", marked("zone"))],
+    );
+    open(
         &format!("topic/{}?west", escaped(&marked("new"))),
         &["the zone hides all its brokers"],
     );
