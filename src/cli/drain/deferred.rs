@@ -105,7 +105,7 @@ pub(super) fn timed_messages(broker: &mut Client, status: &Status) -> io::Result
                 Some(if is_pop { 0 } else { i128::from(count) })
             })
         });
-        Ok(counts.map_or(status.in_wheel.into(), |counts| counts.into_iter().sum()))
+        Ok(counts.map_or_else(|| status.in_wheel.into(), |counts| counts.into_iter().sum()))
     })
 }
 
