@@ -16,6 +16,7 @@
 //! - the order of routes, and what clients do with it, compared with Java's NameServer (`behaviour`);
 //! - a drained broker (`drain.rs`, `drain/hidden.rs`, `drain/wait.rs`), and
 //!   clients in another network (`views.rs`), only if asked for;
+//! - the maintenance of a rack among 5,000 simulated brokers, with Prometheus (`rack.rs`);
 //! - the manual's recipe for a topic on another broker (`copied_topic.rs`);
 //! - the remedy for a read-only topic (`permission.rs`);
 //! - `status --probe` and `why --probe`, only if asked for (`broker_state.rs`, `replicas.rs`);
@@ -66,6 +67,7 @@ pub(crate) mod peers;
 mod permission;
 pub(crate) mod probe;
 pub(crate) mod proxy;
+mod rack;
 pub(crate) mod recipe;
 mod replicas;
 mod restarts;
@@ -290,6 +292,12 @@ fn drain_waits_for_a_broker_of_4_9_4() {
 #[ignore = "java, extra: two checks of transactions take minutes"]
 fn drain_retires_two_groups_with_open_transactions() {
     with_own_thread(V5_5_1, drain::leftovers::retire_two);
+}
+
+#[test]
+#[ignore = "java, extra: needs Prometheus and 12,000 descriptors, and outlasts the delays of the alerts"]
+fn maintenance_of_a_rack_pages_nobody_and_hides_no_failure() {
+    with_own_thread(V5_5_1, rack::run);
 }
 
 #[test]
