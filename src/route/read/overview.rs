@@ -31,6 +31,14 @@ pub struct Broker<'a> {
     pub live: &'a LiveEntry,
 }
 
+impl<'a> Broker<'a> {
+    /// Its own zone, or else that of its group, which is all that a restored broker has.
+    pub(crate) fn zone(&self) -> Option<&'a str> {
+        let own = self.member.zone_name.as_deref();
+        own.or(self.group.zone_name.as_deref())
+    }
+}
+
 impl LiveEntry {
     /// The broker is late after this much silence: 75 of the usual 120 seconds, in which it has missed two
     /// registrations.

@@ -128,7 +128,7 @@ impl<'a> Source<'a> {
 
     fn zone(self) -> Option<&'a str> {
         match self {
-            Self::Live(broker) => broker.group.zone_name.as_deref(),
+            Self::Live(broker) => broker.zone(),
             Self::Absent(broker) => broker.zone.as_deref(),
             Self::Unknown(_) => None,
         }

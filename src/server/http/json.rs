@@ -171,7 +171,7 @@ pub(super) fn broker_row<'a>(broker: &Broker<'a>, now_ms: u64) -> BrokerRow<'a> 
         broker_id: broker.member.id,
         broker_addr: &broker.member.addr,
         ha_server_addr: live.ha_server_addr.as_deref(),
-        zone_name: broker.group.zone_name.as_deref(),
+        zone_name: broker.zone(),
         data_version: live.data_version.map(|version| VersionRow {
             counter: version.counter,
             state_version: version.state_version,

@@ -1,6 +1,7 @@
 //! A broker name whose members are in different zones.
 
 use super::cluster::{registration, send};
+use super::site::{Site, column};
 use crate::recovery::ready_site;
 use testkit::harness::Home;
 use testkit::requests::BROKER;
@@ -22,4 +23,14 @@ fn servers_agree_whichever_member_has_registered_last() {
     assert!(diff.stdout.contains("zone zone-1"), "{diff:?}");
     let status = Home::new().run(&["status", &a, &b]);
     assert_eq!(status.code, Some(0), "{status:?}");
+}
+
+#[test]
+fn search_finds_a_master_whose_slave_has_registered_from_another_zone() {
+    let site = Site::start();
+    let member = |id| registration("bb", id, 1, &["t"]).set("__ZONE_NAME", &format!("zone-{id}"));
+    let _brokers = [0, 1].map(|id| send(&site, [member(id)]));
+    let page = site.json("/brokers?search=zone-0");
+    assert_eq!(column(&page["brokers"], "zoneName"), ["zone-0"]);
+    assert_eq!(page["brokers"][0]["brokerId"], 0);
 }
