@@ -35,7 +35,7 @@ pub(super) fn brokers<'a>(present: &Present, facts: &'a [Fact<'a>]) -> Vec<State
     // `namesrv forget` takes a name only if all its brokers are gone.
     let arguments = facts
         .iter()
-        .filter_map(|it| it.gone_name().or(it.addr().map(|it| &**it)));
+        .filter_map(|it| it.gone_name().or_else(|| it.addr().map(|it| &**it)));
     let statement = finding.map(|it| Statement::new(it.about("BROKER", arguments), facts));
     let statements = statement.into_iter().chain(gone);
     statements.map(|it| with_remedy(present, it)).collect()

@@ -78,7 +78,9 @@ impl Selector {
 }
 
 fn key_of<'a>(fact: &Fact<'a>) -> Option<&'a str> {
-    fact.addr().map(|addr| &**addr).or(fact.broker_name())
+    fact.addr()
+        .map(|addr| &**addr)
+        .or_else(|| fact.broker_name())
 }
 
 /// For the text of each finding, the part of the status page that lists its subjects.
