@@ -199,13 +199,17 @@ impl<'a> Episodes<'a> {
     fn add(&mut self, entry: Entry<'a>) {
         let (broker_name, began) = (entry.broker_name(), entry.incident.began);
         let changes = self.changes.entry(broker_name).or_default();
-        let earlier = changes.range((began - TOGETHER_MS, 0)..(began, 0));
-        let later = changes.range((began, 0)..(began + SLACK_MS, 0));
-        let neighbors = earlier.rev().take(NEIGHBORS).chain(later.take(NEIGHBORS));
-        let nearest = neighbors
-            .filter(|(_, index)| entry.fits(&self.all[*index]))
-            .min_by_key(|(time, _)| time.abs_diff(began));
-        let index = nearest.map_or(self.all.len(), |(_, index)| *index);
+        let nearest_to = |time: i64| {
+            let earlier = changes.range((time - TOGETHER_MS, 0)..(time, 0));
+            let later = changes.range((time, 0)..(time + SLACK_MS, 0));
+            let neighbors = earlier.rev().take(NEIGHBORS).chain(later.take(NEIGHBORS));
+            let fitting = neighbors.filter(|(_, index)| entry.fits(&self.all[*index]));
+            let nearest = fitting.min_by_key(|(other, _)| other.abs_diff(time));
+            nearest.map(|(_, index)| *index)
+        };
+        // An outage can go on in another incident at any time, as when a restarted server drops the route.
+        let nearest = nearest_to(began).or_else(|| nearest_to(entry.incident.outage_began?));
+        let index = nearest.unwrap_or(self.all.len());
         // One broker can have all topics, so their times would displace its own.
         if nearest.is_none() || entry.kind != Kind::Topic {
             changes.extend([(began, index), (entry.ended(), index)]);

@@ -76,7 +76,7 @@ fn small_cluster() -> Server {
 }
 
 #[test]
-#[ignore = "heavy: plays a night with 5,000 brokers"]
+#[ignore = "heavy, extra: plays a night with 5,000 brokers"]
 fn night_of_5000_brokers_is_two_rows_and_a_gap() {
     night(2500, 50, 150);
 }
@@ -176,6 +176,23 @@ fn dark_master_is_one_row_with_all_its_checks_and_topics() {
     assert_eq!(
         json!(read(&mut server, &Query::default()).incidents),
         expected
+    );
+}
+
+#[test]
+fn outage_that_goes_on_in_another_incident_stays_in_the_row_of_its_cause() {
+    let mut server = small_cluster();
+    server.kill(0, 0);
+    server.idle(HOUR_MS);
+    server.restart(1000);
+    server.register(0, 1, &["t", "u"], 6);
+    server.register(1, 0, &["t"], 6);
+    darken(&mut server, 10 * MINUTE_MS, |_| true);
+    let rows = read(&mut server, &Query::default()).incidents;
+    let codes = Vec::from_iter(rows.iter().map(|it| it.codes.join(" ")));
+    assert_eq!(
+        codes,
+        ["BROKER_MISSING NO_MASTER TOPIC_LOST TOPIC_UNWRITABLE"]
     );
 }
 

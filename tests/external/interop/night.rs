@@ -38,7 +38,7 @@ struct Member {
 struct Night {
     server: Server,
     page: String,
-    /// That of the brokers that send heartbeats.
+    /// That of all simulated brokers.
     connection: Peer,
     is_rack_dark: bool,
     last_heartbeats: Instant,
@@ -100,8 +100,8 @@ impl Night {
             is_rack_dark,
             last_heartbeats: Instant::now(),
         };
-        let outside = Member::all().filter(|it| !it.is_in_rack());
-        send(&mut night.connection, outside.map(Member::registration));
+        let heard = night.heard();
+        send(&mut night.connection, heard.map(Member::registration));
         night
     }
 
@@ -113,10 +113,15 @@ impl Night {
         Self::start(home, self.page, self.is_rack_dark)
     }
 
+    fn heard(&self) -> impl Iterator<Item = Member> + use<> {
+        let is_rack_dark = self.is_rack_dark;
+        Member::all().filter(move |it| !(is_rack_dark && it.is_in_rack()))
+    }
+
     fn keep_alive(&mut self) {
         if self.last_heartbeats.elapsed() >= HEARTBEAT_PERIOD {
             self.last_heartbeats = Instant::now();
-            let heard = Member::all().filter(|it| !(self.is_rack_dark && it.is_in_rack()));
+            let heard = self.heard();
             send(
                 &mut self.connection,
                 heard.map(|it| it.request(|it| it.heartbeat())),
@@ -172,11 +177,13 @@ pub(crate) fn run(peers: &Peers, directory: &Path) {
     home.write_settings(&[
         ("listenPort", &port.to_string()),
         ("namesrv.adminAddress", &page),
+        // The jumps of the clock would make each connection idle.
+        ("serverChannelMaxIdleTimeSeconds", "86400"),
     ]);
     let source = "tests/external/interop/shifted_clock.c".as_ref();
     let file = format!("-DSHIFT={:?}", home.path("shift"));
     testkit::preload::compile(source, &[&file], &home.path("shifted_clock.so"));
-    let mut night = Night::start(home, page, true);
+    let mut night = Night::start(home, page, false);
     let mut real = [("a-dark", first), ("a-spared", second)].map(|(name, port)| {
         let mut broker = Broker::new(peers, &directory.join(name), port, night.server.address);
         broker.name = name.to_owned();
@@ -186,10 +193,9 @@ pub(crate) fn run(peers: &Peers, directory: &Path) {
         broker
     });
     let rack = || Member::all().filter(Member::is_in_rack);
-    let mut dark_connection = night.server.connect();
-    night.wait_for_brokers("up", 2 * GROUPS - 200 + 2);
+    night.wait_for_brokers("up", 2 * GROUPS + 2);
     step("the rack goes dark", || {
-        send(&mut dark_connection, rack().map(Member::registration));
+        night.is_rack_dark = true;
         real[0].signal("STOP");
         night.wait_for_brokers("missing", 201);
         night.pass_minutes(30);
