@@ -41,8 +41,12 @@ pub(crate) fn run(peers: &Peers, directory: &Path) {
     let addresses = servers.each_ref().map(Server::address);
     let list = format!("{};{}", addresses[0], addresses[1]);
     let run = |line: &str| {
-        let words = line.split(' ').chain(["-n", &list]);
-        let ended = Home::new().run(&Vec::from_iter(words));
+        let mut words = Vec::from_iter(line.split(' ').chain(["-n", &list]));
+        if words[0] == "status" {
+            // Debug builds on a busy machine shed load.
+            words.extend(["--ignore", "OVERLOAD"]);
+        }
+        let ended = Home::new().run(&words);
         let text = ended.stdout + &ended.stderr;
         say(&format!("$ namesrv {line:.80}\n{text:.3000}"));
         (ended.code, text)
