@@ -67,16 +67,26 @@ impl Measuring {
         ["a", "b"].map(|file| self.await_load(file, index))
     }
 
+    /// Pauses the machine until loadgen gives this pair up. A pause spoils it only if a request is in flight.
+    fn spoil_pair(&self, index: usize) {
+        let pair = self.await_pair(index);
+        wait_until("the pair has ended", 2 * TEST_TIMEOUT, || {
+            self.pause(&pair);
+            poll(PAUSE, || kill(pair[0], None).err()).is_some()
+        });
+    }
+
     /// Stops `servers` while requests arrive, and then loadgen. They resume in the opposite order.
     fn pause(&self, servers: &[Pid]) {
         let all = [servers, &[Pid::from_raw(self.tool.id() as i32)]].concat();
         for pid in &all {
-            kill(*pid, Signal::SIGSTOP).unwrap();
+            // A server may just have ended.
+            let _ = kill(*pid, Signal::SIGSTOP);
             sleep(Duration::from_millis(100));
         }
         sleep(PAUSE);
         for pid in all.iter().rev() {
-            kill(*pid, Signal::SIGCONT).unwrap();
+            let _ = kill(*pid, Signal::SIGCONT);
             sleep(Duration::from_millis(100));
         }
     }
@@ -99,7 +109,7 @@ impl Measuring {
 #[ignore = "waits: the machine pauses for seconds"]
 fn a_paused_pair_is_repeated_and_counted() {
     let measuring = Measuring::real_servers();
-    measuring.pause(&measuring.await_pair(0));
+    measuring.spoil_pair(0);
     let found = measuring.expect(0, "repeated because the machine paused: 1.");
     assert_eq!(found.unwrap()["repeats"], 1);
 }
@@ -108,7 +118,7 @@ fn a_paused_pair_is_repeated_and_counted() {
 #[ignore = "waits: the machine pauses four times"]
 fn the_fourth_paused_pair_ends_a_comparison_without_a_verdict() {
     let measuring = Measuring::real_servers();
-    (0..4).for_each(|index| measuring.pause(&measuring.await_pair(index)));
+    (0..4).for_each(|index| measuring.spoil_pair(index));
     measuring.expect(3, "NO VERDICT: the machine paused during 4 measurements");
 }
 
