@@ -143,9 +143,8 @@ impl Night {
     fn pass_minutes(&mut self, minutes: u64) {
         for _ in 0..60 * minutes / STEP_SECONDS {
             shift(&self.server.home, STEP_SECONDS);
-            // The writer notices the jump, and moves the deadlines. Each page lets the checks run.
-            sleep(Duration::from_millis(300));
-            page::get(&self.page, "/incidents?limit=0");
+            // Two jumps within one tick of the writer would be a gap.
+            sleep(Duration::from_millis(1200));
             self.keep_alive();
         }
     }
@@ -222,7 +221,7 @@ fn restart_brokers(night: &mut Night, real: &mut [Broker], peers: &Peers) {
         let members = Vec::from_iter(members);
         let stops = members.iter().map(|it| it.request(|it| it.unregister()));
         send(&mut night.connection, stops);
-        shift(&night.server.home, STEP_SECONDS);
+        night.pass_minutes(1);
         send(
             &mut night.connection,
             members.iter().map(|it| it.registration()),
