@@ -18,6 +18,8 @@ impl Ballot<'_> {
         let (group, watch, clock) = (self.group, self.watch, self.clock);
         match watch.health(group, id, clock) {
             Health::Alive => true,
+            // A stray is no member, so its health is that of a dead one.
+            _ if watch.living(group, id, clock).is_some() => true,
             _ if group.master != Some(id) || !group.members.contains_key(&id) => false,
             _ if self.shows_life(id) => true,
             Health::Dead => self.doubt_of_peers(id).is_some(),
