@@ -1,6 +1,6 @@
 //! The list of the last day, with one row for each cause. It is computed from the record for each reader.
 //!
-//! The incidents of one broker form [`episodes`], and the episodes that have begun together form [`groups`]. A row has
+//! The incidents of one broker form [episodes](mod@episodes), and those that have begun together form [groups](mod@groups). A row has
 //! the facts of one group, with its [`extent`] in the tables. Its [`words`] come last.
 
 pub(super) mod episodes;
