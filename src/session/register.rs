@@ -3,7 +3,7 @@
 //! not changed for it, it only counts as a heartbeat. That makes normal operation cheap.
 
 use super::audit::{RefusedRegistration, Subject};
-use super::jobs::digest::{BodyDigest, DIGEST_AT_ONCE_BYTES};
+use super::jobs::digest::{BodyDigest, DIGEST_AT_ONCE_BYTES, NO_CHECKSUM};
 use super::jobs::{BODY_CRC32, Job, RegisterJob};
 use super::reply::Reply;
 use super::tally::RegistrationResult;
@@ -34,7 +34,7 @@ impl Session {
             return Some(self.begin_parsing(Job::Digest(job)));
         }
         let pace = Pace::default();
-        let crc = header.ext.int32(BODY_CRC32).unwrap_or(0);
+        let crc = header.ext.int32(BODY_CRC32).unwrap_or(NO_CHECKSUM);
         let hash = run_to_end(BodyDigest::default().finish(env.keys, ext, body.bytes, crc, &pace));
         let digest = RegistrationDigest { hash, format };
         if self.is_unchanged(digest, Reply::to(header, env), env, out) {
@@ -171,7 +171,7 @@ impl Session {
                 digest: None,
             },
             compressed: ext.boolean("compressed") == Some(true),
-            body_crc32: ext.int32(BODY_CRC32).unwrap_or(0),
+            body_crc32: ext.int32(BODY_CRC32).unwrap_or(NO_CHECKSUM),
             ext_digest,
             body: body.keep(),
             body_digest: BodyDigest::default(),

@@ -19,7 +19,7 @@ pub(in crate::session) const DIGEST_AT_ONCE_BYTES: usize = 8 * SLICE_UNITS;
 /// A unit of work is one byte for the lexer. Hashes and checksums are about 32 times faster.
 const BYTES_PER_UNIT: usize = 32;
 const CHUNK_BYTES: usize = 16 * 1024;
-const NO_CHECKSUM: i32 = 0;
+pub(in crate::session) const NO_CHECKSUM: i32 = 0;
 /// Java clears the highest bit of the CRC-32.
 const CHECKSUM_MASK: u32 = 0x7FFF_FFFF;
 
