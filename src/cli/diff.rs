@@ -61,7 +61,7 @@ struct Reading {
     states: Vec<ServerState>,
     /// Number of compared items.
     items: usize,
-    /// Sorted, so topics come last.
+    /// Sorted. Topics sort last and are compared in their order, so they can be appended.
     differences: Vec<Item>,
     /// Routes that list the same brokers as on the first NameServer, but in a different order. Each entry is
     /// (topic, NameServer index).

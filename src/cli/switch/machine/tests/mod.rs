@@ -27,7 +27,7 @@ use crate::route::kv::lease;
 const LEASE: Duration = seconds(20);
 /// Faults are injected at the steps that print a line or modify the cluster, and at this many following steps.
 const NEAR_CHANGE: usize = 1;
-/// Of this many such steps, the quick tests try one. It is odd, so that they try both kinds.
+/// Of this many such steps, the quick tests try one. It is odd, so that they try changes and the steps after them.
 const QUICK_STRIDE: usize = 9;
 
 const fn seconds(count: u64) -> Duration {
