@@ -230,6 +230,7 @@ impl Cluster {
         self.check_incidents(missing_brokers > 0);
     }
 
+    /// If brokers are lost, one of the first group is among them.
     fn check_incidents(&self, has_problems: bool) {
         let text = self.run("incidents", "incidents");
         let parts: &[&str] = if has_problems {
@@ -239,7 +240,16 @@ impl Cluster {
         };
         assert_ended(&text, 0, parts);
         let json = self.run("incidents --json", "incidents --json");
-        assert_ended(&json, 0, &["\"incidents\":"]);
+        assert_ended(&json, 0, &[]);
+        let list: Value = serde_json::from_str(&json.stdout).unwrap();
+        let has_lost_broker = |row: &Value| {
+            let [codes, brokers] =
+                ["codes", "affectedBrokers"].map(|it| row[it].as_array().unwrap());
+            codes.contains(&"BROKER_MISSING".into())
+                && brokers.iter().any(|it| it["brokerName"] == group_name(0))
+        };
+        let rows = list["incidents"].as_array().unwrap();
+        assert_eq!(rows.iter().any(has_lost_broker), has_problems);
         self.measure("/incidents", || {
             let total = self.sites[0].json("/incidents")["total"].as_u64();
             assert!(total >= Some(u64::from(has_problems)));
