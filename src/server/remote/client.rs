@@ -166,6 +166,7 @@ pub(crate) struct Client {
     stream: Outgoing,
     identity: Identity,
     input: Vec<u8>,
+    has_received: bool,
     /// By default, the client accepts the largest response that any setting allows.
     pub(crate) limits: FrameLimits,
     /// After this time every request fails.
@@ -188,6 +189,7 @@ impl Client {
             stream: Outgoing::connect(&addrs[..], limit, identity.tls.as_ref())?,
             identity: identity.clone(),
             input: Vec::new(),
+            has_received: false,
             limits: FrameLimits {
                 frame_bytes: MAX_FRAME_BYTES,
                 ..FrameLimits::DEFAULT
@@ -340,12 +342,15 @@ impl Client {
     fn receive(&mut self) -> io::Result<()> {
         let mut chunk = [0; RECEIVE_BYTES];
         match self.stream.read(&mut chunk) {
-            Ok(0) if self.identity.tls.is_none() => Err(io::Error::new(
-                io::ErrorKind::UnexpectedEof,
-                "it has closed the connection; if it requires TLS, set useTLS=true",
-            )),
-            Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
+            Ok(0) => {
+                let reason = match self.has_received || self.identity.tls.is_some() {
+                    true => "it has closed the connection",
+                    false => "it has closed the connection; if it requires TLS, set useTLS=true",
+                };
+                Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason))
+            }
             Ok(bytes) => {
+                self.has_received = true;
                 self.input.extend_from_slice(&chunk[..bytes]);
                 Ok(())
             }
@@ -545,6 +550,26 @@ mod tests {
         ] {
             let addrs = resolve(registered, RESPONSE_LIMIT).unwrap();
             assert_eq!(addrs, [dialed.parse::<SocketAddr>().unwrap()]);
+        }
+    }
+
+    #[test]
+    fn tls_is_suggested_only_before_the_first_response() {
+        let server = mock::listen(|request, _| {
+            (request["extFields"]["topic"] == "t").then(|| mock::response(request, 0, ""))
+        });
+        for (topics, expected) in [(&["closes"][..], true), (&["t", "closes"], false)] {
+            let until = Instant::now() + RESPONSE_LIMIT;
+            let mut client =
+                Client::connect(&server.to_string(), until, &Identity::default()).unwrap();
+            let mut ask = |topic: &&str| client.ask_routes([&topic.to_string()], |_, _| Ok(()));
+            let error = topics
+                .iter()
+                .try_for_each(&mut ask)
+                .unwrap_err()
+                .to_string();
+            assert!(error.starts_with("it has closed the connection"), "{error}");
+            assert_eq!(error.contains("useTLS"), expected, "{error}");
         }
     }
 
