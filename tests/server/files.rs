@@ -48,6 +48,28 @@ fn file_has_the_form_that_java_reads() {
 }
 
 #[test]
+fn check_counts_the_keys_and_reminds_of_javas_file() {
+    let home = Home::new();
+    home.write_settings(&[]);
+    let check = || home.run(&["-c", "namesrv.properties", "--check"]).stdout;
+    let (without, reminder) = (check(), "copy its kvConfig.json");
+    assert!(
+        without.contains("\nkey-value tables: no keys in "),
+        "{without}"
+    );
+    assert!(without.contains(reminder), "{without}");
+    fs::create_dir_all(home.path("kv")).unwrap();
+    fs::write(
+        home.path(KV),
+        r#"{"configTable":{"m":{"k":"v"},"n":{"k":"v"}}}"#,
+    )
+    .unwrap();
+    let with = check();
+    assert!(with.contains("\nkey-value tables: 2 keys in "), "{with}");
+    assert!(!with.contains(reminder), "{with}");
+}
+
+#[test]
 fn put_without_a_value_is_refused() {
     let server = Server::start();
     let mut peer = server.connect();

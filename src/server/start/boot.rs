@@ -10,6 +10,7 @@ use super::jraft::jraft_problem;
 use super::port::Inherited;
 use super::reload::Rereader;
 use super::run::{self, FAILED};
+use crate::diagnosis::phrases::count;
 use crate::rt;
 use crate::server::files::config::load_kv;
 use crate::server::files::tables_path::TablesPath;
@@ -35,6 +36,7 @@ pub(crate) fn check(inputs: Inputs, arg_warnings: Vec<String>) -> i32 {
             if problems.is_empty() {
                 say(print::all(&plan.settings).trim_end());
                 print_protection(&plan.settings);
+                print_kv(&plan);
                 // A start only warns of this, because the NameServer still serves.
                 isolation = tls::controller_isolation(&plan.settings);
                 plan.warnings
@@ -109,6 +111,25 @@ fn print_protection(settings: &Settings) {
     }
     for line in settings.inactive_protection() {
         say(&format!("not in force: {line}"));
+    }
+}
+
+/// Java does not list its namespaces, so no later comparison can show that its file was left behind.
+fn print_kv(plan: &Plan) {
+    if !plan.settings.controller.is_alone
+        && let Ok((kv, _)) = load_kv(&plan.settings, &plan.limits)
+    {
+        let path = &plan.settings.kv_config_path;
+        say(&match kv.len() {
+            0 => format!(
+                "key-value tables: no keys in {path:?}; to replace Java's NameServer, copy its \
+                 kvConfig.json there before the start"
+            ),
+            keys => format!(
+                "key-value tables: {} in {path:?}",
+                count(keys, "key", "keys")
+            ),
+        });
     }
 }
 
