@@ -31,12 +31,15 @@ pub(crate) fn check(inputs: Inputs, arg_warnings: Vec<String>) -> i32 {
         Ok(Prepared {
             mut plan,
             mut problems,
+            kv_keys,
             ..
         }) => {
             if problems.is_empty() {
                 say(print::all(&plan.settings).trim_end());
                 print_protection(&plan.settings);
-                print_kv(&plan);
+                if let Some(keys) = kv_keys {
+                    print_kv(keys, &plan.settings.kv_config_path);
+                }
                 // A start only warns of this, because the NameServer still serves.
                 isolation = tls::controller_isolation(&plan.settings);
                 plan.warnings
@@ -114,23 +117,18 @@ fn print_protection(settings: &Settings) {
     }
 }
 
-/// Java does not list its namespaces, so no later comparison can show that its file was left behind.
-fn print_kv(plan: &Plan) {
-    if !plan.settings.controller.is_alone
-        && let Ok((kv, _)) = load_kv(&plan.settings, &plan.limits)
-    {
-        let path = &plan.settings.kv_config_path;
-        say(&match kv.len() {
-            0 => format!(
-                "key-value tables: no keys in {path:?}; to replace Java's NameServer, copy its \
-                 kvConfig.json there before the start"
-            ),
-            keys => format!(
-                "key-value tables: {} in {path:?}",
-                count(keys, "key", "keys")
-            ),
-        });
-    }
+/// Only this line shows that Java's `kvConfig.json` was not copied. `diff` cannot, because Java does not list its namespaces.
+fn print_kv(keys: usize, path: &str) {
+    say(&match keys {
+        0 => format!(
+            "key-value tables: no keys in {path:?}; to replace Java's NameServer, copy its \
+             kvConfig.json there before the start"
+        ),
+        _ => format!(
+            "key-value tables: {} in {path:?}",
+            count(keys, "key", "keys")
+        ),
+    });
 }
 
 pub(crate) fn start(
@@ -142,6 +140,7 @@ pub(crate) fn start(
         plan,
         rereader,
         mut problems,
+        ..
     } = prepare(inputs, arg_warnings)?;
     if !problems.is_empty() {
         // A warning can explain a problem, for example how a path was read.
@@ -167,6 +166,8 @@ struct Prepared {
     rereader: Rereader,
     /// The plan may run only if there are none.
     problems: Vec<String>,
+    /// The number of keys in `kvConfig.json`, if the server uses that file and can read it.
+    kv_keys: Option<usize>,
 }
 
 /// Reads settings and files, and collects all problems. Fails only if the `-c` file cannot be read.
@@ -188,8 +189,12 @@ fn prepare(inputs: Inputs, arg_warnings: Vec<String>) -> Result<Prepared, Vec<St
     // The writer takes these out of the budget for commands before their file is written.
     let for_changes = limit_bytes.unwrap_or(usize::MAX) / 16;
     limits.changes_waiting_bytes = limits.changes_waiting_bytes.min(for_changes);
+    let mut kv_keys = None;
     match (!settings.controller.is_alone).then(|| load_kv(&settings, &limits)) {
-        Some(Ok((_, warning))) => warnings.extend(warning),
+        Some(Ok((kv, warning))) => {
+            kv_keys = Some(kv.len());
+            warnings.extend(warning);
+        }
         Some(Err(problem)) => problems.push(problem),
         None => {}
     }
@@ -220,5 +225,6 @@ fn prepare(inputs: Inputs, arg_warnings: Vec<String>) -> Result<Prepared, Vec<St
         plan,
         rereader,
         problems,
+        kv_keys,
     })
 }
