@@ -164,7 +164,8 @@ fn every_response_is_verified() {
         (Fault::Hang, 5, "no response"),
     ] {
         let [a, b] = against(fault);
-        // The hang needs a hundred responses on one connection, and then ends the measurement.
+        // The server hangs only after a hundred responses on one connection, which can take over a second.
+        // The run ends at the hang, so it does not last 20 s.
         let duration = match fault {
             Fault::Hang => "--duration=20s",
             _ => "--duration=1s",

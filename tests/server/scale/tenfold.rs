@@ -230,7 +230,7 @@ impl Cluster {
         self.check_incidents(missing_brokers > 0);
     }
 
-    /// If brokers are lost, one of the first group is among them.
+    /// Each state with problems has lost a broker of group 0, so the list must name that group.
     fn check_incidents(&self, has_problems: bool) {
         let text = self.run("incidents", "incidents");
         let parts: &[&str] = if has_problems {
